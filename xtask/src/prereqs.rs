@@ -26,18 +26,20 @@ enum Sign {
 
 /// Names of Debian and Ubuntu; both have all of them in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Sign); 33] = [
+const PACKAGES: [(&str, Sign); 35] = [
     ("aide", Sign::Program("aide")),
     ("apache2-bin", Sign::Program("apache2")),
     ("bind9", Sign::Program("named")),
     ("bind9-dnsutils", Sign::Program("nsupdate")),
     ("bindfs", Sign::Program("bindfs")),
     ("btrfs-progs", Sign::Program("mkfs.btrfs")),
+    ("chromium", Sign::Program("chromium")),
     ("conntrackd", Sign::Program("conntrackd")),
     ("corosync", Sign::Program("corosync")),
     ("dosfstools", Sign::Program("mkfs.vfat")),
     ("drbd-utils", Sign::File("lib/ocf/resource.d/linbit/drbd")),
     ("e2fsprogs", Sign::Program("mkfs.ext4")),
+    ("fence-agents", Sign::Program("fence_dummy")),
     ("gcc", Sign::Program("cc")),
     ("iproute2", Sign::Program("ip")),
     ("kmod", Sign::Program("modprobe")),

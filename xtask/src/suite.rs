@@ -4,6 +4,8 @@
 //! elsewhere. Tests that a machine cannot run name themselves in a file, which is printed at the end.
 
 use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::cargo::{self, target_dir};
@@ -14,6 +16,9 @@ const BUILD: &str = ".config/tests.toml";
 
 /// Read by `lab::skip`.
 const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
+
+/// Names the object store for the tests of `vote-storage`.
+const S3_SERVER: &str = "STEADFAST_S3_SERVER";
 
 /// The crates whose tests draw from seeds, and the word in the names of those tests.
 const SEEDED: [&str; 7] = ["--package", "sim", "--package", "lease", "--package", "planner", "seeds"];
@@ -33,9 +38,27 @@ pub(crate) fn run(args: &[&str]) -> Result<(), Failure> {
         all.push("--workspace");
     }
     all.extend(args);
-    let tested = cargo::run_with(&all, &[(SKIPPED_LOG, skipped.as_os_str())]);
+    let object_store = args.is_empty().then(object_store).flatten();
+    let mut variables = vec![(SKIPPED_LOG, skipped.as_os_str())];
+    variables.extend(object_store.as_ref().map(|program| (S3_SERVER, program.as_os_str())));
+    let tested = cargo::run_with(&all, &variables);
     print!("{}", fs::read_to_string(&skipped).unwrap_or_default());
     tested
+}
+
+/// SeaweedFS from conda-forge, installed below `target` where there is `micromamba`: Debian has no object store with
+/// conditional writes.
+fn object_store() -> Option<PathBuf> {
+    if std::env::var_os(S3_SERVER).is_some() {
+        return None;
+    }
+    let prefix = target_dir().join("seaweedfs");
+    let program = prefix.join("bin/weed");
+    if !program.is_file() {
+        let create = ["create", "--yes", "--quiet", "--channel", "conda-forge", "seaweedfs", "--prefix"];
+        Command::new("micromamba").args(create).arg(&prefix).status().ok()?;
+    }
+    program.is_file().then_some(program)
 }
 
 /// Runs the whole life of OCF agents, those with one of these words in their names or all. What is not installed is

@@ -8,6 +8,8 @@
 //! Two nodes and a witness: all three vote while the nodes hear each other. When one node is lost, the leader votes
 //! alone, so that nothing more than itself is needed from then on. The lost node can elect nobody: the witness has the
 //! change of voters in its log, and votes only for who has it too.
+//!
+//! Two nodes and nothing else: the leader votes alone. Two voters would stop with the loss of either, one only with its own.
 
 use model::{FailureDomain, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,9 +40,16 @@ pub struct Member {
 pub fn choose(members: &[Member], leader: NodeId) -> BTreeSet<NodeId> {
     let (witnesses, nodes): (Vec<&Member>, Vec<&Member>) = members.iter().partition(|member| member.witness);
     match (witnesses.as_slice(), nodes.as_slice()) {
+        ([], [_, _]) => BTreeSet::from([leader]),
         ([], _) | (_, [_, _, _, ..]) => choose_among(&nodes),
         ([witness, ..], nodes) => with_witness(witness, nodes, leader),
     }
+}
+
+/// The voters as protocol 1 has them, which knows no third vote and no hand-over: of two nodes both vote.
+#[must_use]
+pub fn choose_for_first_protocol(members: &[Member]) -> BTreeSet<NodeId> {
+    choose_among(&members.iter().collect::<Vec<_>>())
 }
 
 /// The voters of a cluster that has one or two nodes and a witness.
@@ -151,7 +160,19 @@ mod tests {
 
     #[test]
     fn a_voter_that_is_down_keeps_its_vote() {
-        check(&[member(1, "", true, true), member(2, "", true, false)], &[1, 2]);
+        check(
+            &[member(1, "", true, true), member(2, "", true, false), member(3, "", true, true)],
+            &[1, 2, 3],
+        );
+    }
+
+    #[test]
+    fn of_two_nodes_without_a_third_vote_the_leader_votes_alone() {
+        for votes in [true, false] {
+            let pair = [member(1, "", true, true), member(2, "", votes, true)];
+            check(&pair, &[1]);
+            assert_eq!(choose_for_first_protocol(&pair).len(), 2);
+        }
     }
 
     #[test]

@@ -150,7 +150,11 @@ fn majority(view: &View) -> BTreeSet<NodeName> {
         }
         let hears_witness = |one: &&NodeView| one.networks.keys().any(|name| view.witness.contains_key(name));
         let witness = usize::from(votes > members && together.iter().any(hears_witness));
-        if (together.len() + witness) * 2 > votes {
+        let has_majority = match &view.only_voter {
+            Some(voter) => together.iter().any(|node| node.name == *voter),
+            None => (together.len() + witness) * 2 > votes,
+        };
+        if has_majority {
             return together.into_iter().map(|node| node.name.clone()).collect();
         }
     }

@@ -28,6 +28,9 @@ pub struct View {
     /// The networks of the witness, if there is one: with it, one of two nodes is a majority.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub witness: BTreeMap<String, IpAddr>,
+    /// The node with the only vote, if there are other nodes: they go on for as long as they hear it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only_voter: Option<NodeName>,
 }
 
 /// A moment, with what the calendar says of it in the cluster's local time.

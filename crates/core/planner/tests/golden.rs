@@ -82,6 +82,7 @@ fn sample() -> View {
         data_on: Some("n1".parse().unwrap()),
     };
     View {
+        only_voter: None,
         now: Now::at(1_795_348_800_000, 3_600),
         nodes: std::iter::once(n1).chain(others).collect(),
         groups: [("web".parse().unwrap(), web), ("db".parse().unwrap(), GroupView::default())].into(),

@@ -35,6 +35,7 @@ mod machine_store;
 mod message;
 mod network;
 mod open;
+mod pair;
 mod place;
 mod place_voter;
 mod quorum;

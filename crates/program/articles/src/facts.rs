@@ -112,7 +112,7 @@ impl Kind {
             Self::Node => &["state", "version"],
             Self::Group => &["group", "state", "maintenance"],
             Self::Resource => &["resource", "type", "failed", "group_state"],
-            Self::Cluster => &["phase", "votes", "witness"],
+            Self::Cluster => &["phase", "votes", "nodes", "witness"],
             Self::Silence => &["place", "cause"],
         }
     }

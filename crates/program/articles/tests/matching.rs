@@ -44,6 +44,7 @@ fn healthy() -> Vec<Fact> {
         Fact::new(Kind::Cluster, Some("n1"), "")
             .with("phase", "member")
             .with("votes", 3)
+            .with("nodes", 3)
             .with("witness", "none"),
         node("n1", "up", "0.1.0"),
         node("n2", "up", "0.1.0"),
@@ -83,6 +84,7 @@ fn failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
         Fact::new(Kind::Cluster, Some("n1"), phase)
             .with("phase", phase)
             .with("votes", votes)
+            .with("nodes", votes)
             .with("witness", "none")
     };
     let failed = |minutes| event(1069, minutes).with("resource", "web/site");

@@ -4,12 +4,13 @@
 //!
 //! * A machine that boots with the only vote waits until another member confirms that nobody has replaced it.
 //! * Forcing first tells the witness, which confirms and elects nobody any more. Where the witness cannot be told, or the
-//!   lost nodes are a majority without it, somebody has to promise that their data is wiped before they start again.
+//!   lost nodes are a majority without it, they are fenced and left off, or somebody promises that their data is wiped
+//!   before they start again.
 //! * The lost nodes are evicted, so that the forced one confirms none of them.
 
 use crate::node::Node;
 use crate::problems::internal;
-use crate::third_vote::fence_vote::is_fence;
+use crate::third_vote::fence_vote::{is_fence, switch_off};
 use api::{Problem, ProblemKind, QuorumForce};
 use model::stored::{Actor, ClusterState, Command, Identity};
 use model::{NodeId, NodeName, Revision};
@@ -61,6 +62,9 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
     let own = node.member_id()?;
     let state = node.state();
     let lost = lost_nodes(node, &state, own, request)?;
+    if request.fence {
+        switch_all_off(node, &state, &lost).await?;
+    }
     let (log, told) = tell_witness(node, &state).await;
     must_be_promised(node, &state, &lost, told, request)?;
     rewrite(node, log).await?;
@@ -78,6 +82,9 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
     node.log.raise(events::QuorumForced { node: node.name().clone(), lost: names.join(", ") });
     let witnesses = state.witnesses.values().map(|witness| witness.name.clone());
     let mut revision = node.state().revision;
+    for (_, name) in lost.iter().filter(|_| request.fence) {
+        node.write(actor.clone(), Command::ConfirmDown { node: name.clone(), incarnation: None }).await?;
+    }
     for name in lost.into_iter().map(|(_, name)| name).chain(witnesses) {
         revision = node.write(actor.clone(), Command::Evict { node: name }).await?.revision;
     }
@@ -113,6 +120,27 @@ fn lost_nodes(
         return Err(conflict(format!("node {up} is not lost: it is heard from")).next("steadfast status"));
     }
     Ok(others)
+}
+
+/// Switches the lost nodes off by their fence devices. Nobody switches them on again.
+async fn switch_all_off(
+    node: &Node,
+    state: &ClusterState,
+    lost: &[(NodeId, NodeName)],
+) -> Result<(), Problem> {
+    for (id, name) in lost {
+        if switch_off(node, state, name).await.is_none() {
+            let why = if state.has_fence(*id) {
+                "no device has confirmed it (event 20919)"
+            } else {
+                "it has no fence device"
+            };
+            let text = format!("node {name} was not switched off: {why}; nothing was forced");
+            return Err(Problem::new(ProblemKind::Conflict, text)
+                .next("switch it off yourself, and leave out --fence"));
+        }
+    }
+    Ok(())
 }
 
 /// What the witness has, and whether it has retired.
@@ -156,7 +184,7 @@ fn must_be_promised(
     // With the only vote they wait for a confirmation, which nobody gives them.
     let are_majority = voters.len() > 1 && votes * 2 > voters.len();
     let is_promised = lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|it| it == name.as_str()));
-    if is_promised || (told && !are_majority) {
+    if request.fence || is_promised || (told && !are_majority) {
         return Ok(());
     }
     let names = lost.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(",");
@@ -168,7 +196,11 @@ fn must_be_promised(
         "two clusters would run the same groups if a lost node started again with its data ({names}): {why}. Switch the \
          lost nodes off, and wipe their `data_dir` before they start again"
     );
-    let next = format!("once they are off: steadfast quorum force --lost {names} --will-be-wiped {names}");
+    let mut next =
+        format!("once they are off: steadfast quorum force --lost {names} --will-be-wiped {names}");
+    if lost.iter().all(|(id, _)| state.has_fence(*id)) {
+        next.push_str(&format!("; or switch them off now: steadfast quorum force --lost {names} --fence"));
+    }
     Err(Problem::new(ProblemKind::Conflict, text).next(next))
 }
 

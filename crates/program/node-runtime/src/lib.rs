@@ -18,6 +18,7 @@ pub mod engine;
 mod engine_transport;
 pub mod enter;
 pub mod force;
+mod hand_over;
 pub mod heartbeat;
 pub mod hello;
 pub mod leading;

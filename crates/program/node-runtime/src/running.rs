@@ -36,6 +36,7 @@ pub mod strays;
 pub mod watchdog;
 
 use crate::config::Config;
+use crate::leading::fencing::target::{FenceTarget, unfence};
 use crate::node::Node;
 use api::Problem;
 use execution::{Clock, Effect, FailureSeen, Order, Report, Runner};
@@ -63,6 +64,7 @@ pub struct Running {
     pub changes: watch::Sender<u64>,
     /// Restarts this node where nothing else helps.
     pub watchdog: Watchdog,
+    pub(crate) fence_target: FenceTarget,
     /// Limits the writes about this node that are under way.
     turns: Semaphore,
 }
@@ -97,7 +99,13 @@ impl Running {
         let watchdog = Watchdog::new(config.watchdog.as_ref());
         let (attributes, heard) = (BTreeMap::new(), BTreeSet::new());
         let inner = Mutex::new(Inner { runner, gates, calls, attributes, heard });
-        Self { inner, changes: watch::Sender::new(0), watchdog, turns: Semaphore::new(WRITES_AT_A_TIME) }
+        Self {
+            inner,
+            changes: watch::Sender::new(0),
+            watchdog,
+            fence_target: FenceTarget::default(),
+            turns: Semaphore::new(WRITES_AT_A_TIME),
+        }
     }
 
     async fn propose_in_turn(&self, node: &Node, proposal: Proposal) -> Result<Outcome, Problem> {
@@ -127,7 +135,8 @@ impl Running {
     /// The means that keep resources from running here without a lease.
     pub fn means(&self) -> NodeMeans {
         let watchdog = self.watchdog.promised();
-        NodeMeans { watchdog, ..self.lock().gates.means() }
+        let sbd = self.fence_target.runs_sbd.load(std::sync::atomic::Ordering::Relaxed);
+        NodeMeans { watchdog, sbd, ..self.lock().gates.means() }
     }
 
     /// Whether nothing of the cluster is open here.
@@ -307,7 +316,11 @@ fn carry_out(
                 if let Some(cancelled) = cancelled {
                     cancelled.await;
                 }
-                let outcome = notify::call(&other, &id, verb, within, arguments).await;
+                let unfenced = if verb == Verb::Online { unfence(&other).await } else { Ok(()) };
+                let outcome = match unfenced {
+                    Ok(()) => notify::call(&other, &id, verb, within, arguments).await,
+                    Err(problem) => resource_api::Outcome::failed(resource_api::Failure::Generic, problem),
+                };
                 tracing::debug!(%id, %verb, %outcome, "answered");
                 other.running.lock().calls.remove(&call);
                 with(&other, |runner| runner.outcome(now(), call, &outcome));

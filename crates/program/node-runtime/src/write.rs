@@ -129,7 +129,7 @@ impl Node {
         let _one_at_a_time = self.changing_members.lock().await;
         if let Some(id) = target.filter(|_| others) {
             if Some(id) == self.id() {
-                self.hand_over(&format!("{node} is evicted")).await;
+                self.hand_over_while_locked(&format!("{node} is evicted")).await;
                 return Err(ProposeError::NotLeader { leader: None });
             }
             match engine.remove(id, ATTEMPT).await {
@@ -144,31 +144,6 @@ impl Node {
             }
         }
         engine.propose(proposal, ATTEMPT).await
-    }
-
-    /// Hands the leadership to another voter that is there. Returns whether it was handed over.
-    pub async fn hand_over(&self, reason: &str) -> bool {
-        let Some(engine) = self.engine() else { return false };
-        for id in engine.standing().voters {
-            // A witness would only hand over itself.
-            if Some(id) == self.id() || !self.is_up(id) || self.book.is_witness(id) {
-                continue;
-            }
-            if engine.transfer_leadership(id).await.is_ok() {
-                if let Some(to) = self.book.member(id) {
-                    let (from, to) = (self.name().clone(), to.name);
-                    self.log.raise(events::LeadershipTransferred { from, to, reason: reason.to_owned() });
-                }
-                let until = Instant::now() + self.timers().leader_wait;
-                while Instant::now() < until {
-                    if engine.leader().is_some_and(|leader| Some(leader) != self.id()) {
-                        return true;
-                    }
-                    tokio::time::sleep(PAUSE).await;
-                }
-            }
-        }
-        false
     }
 
     /// The number of this node in its cluster.

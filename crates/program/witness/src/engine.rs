@@ -4,14 +4,15 @@ use crate::seat::{Seat, Welcome};
 use events::Draft;
 use membership::timers::Timers;
 use model::{NodeId, Revision, Timestamp};
-use node_data::{AcknowledgedFile, clock};
+use node_data::{AcknowledgedFile, clock, disk_space};
 use peer_network::links::CallError;
 use peer_network::paths::RAFT;
+use std::io::ErrorKind;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use store::engine::{
-    BoxFuture, DedicatedThread, Engine, EngineSettings, IfMissing, LeaseHooks, NoticeSink, Tokio, Transport,
-    TransportError, open_file,
+    BoxFuture, DedicatedThread, Engine, EngineSettings, IfMissing, LeaseHooks, NoticeSink, Stopped, Tokio,
+    Transport, TransportError, open_file,
 };
 use tokio::time::Instant;
 
@@ -48,6 +49,10 @@ pub(crate) async fn keep(seat: Arc<Seat>) {
         let standing = engine.standing();
         if let Some(stopped) = &standing.stopped {
             report(&seat, &mut told, stopped.to_string());
+            // Meanwhile the stopped engine gives `status` its reason.
+            if matches!(stopped, Stopped::Storage(failure) if failure.kind() == ErrorKind::StorageFull) {
+                disk_space::wait_for_space(seat.dir.path()).await;
+            }
         }
         if standing.stopped.is_some() || runs_with != seat.timers() || matches!(welcome, Welcome::Refused(_))
         {

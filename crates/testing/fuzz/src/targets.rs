@@ -38,7 +38,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub static TARGETS: [Target; 30] = [
+pub static TARGETS: [Target; 31] = [
     datagram::DATAGRAM,
     datagram::SEALED,
     join::TOKEN,
@@ -69,6 +69,7 @@ pub static TARGETS: [Target; 30] = [
     guard::APT,
     guard::APT_JSON,
     planner::PLANNER,
+    texts::FENCE_DEVICE,
 ];
 
 /// The target of this name.

@@ -256,7 +256,10 @@ impl NoticeSink for EventLog {
         for notice in notices {
             // Every operation is proposed by a credential of its own, `o17`, and every notice says by whom.
             let by = notice.fields.get("by").and_then(|by| by.as_str()).unwrap_or_default();
-            let operation = by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(u64::MAX);
+            // Those of a join name nobody, and get numbers that no operation has.
+            let of_forming = u64::MAX / 2 + revision.0;
+            let operation =
+                by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(of_forming);
             let told = LoggedChange { node: self.node, life: self.life, revision, operation };
             self.simulation.lock().history.told.push(told);
         }

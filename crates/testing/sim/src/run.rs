@@ -81,6 +81,7 @@ async fn live(simulation: Simulation, scenario: Scenario) {
     form(&simulation, scenario.third).await;
     match scenario.third {
         Third::Node => {}
+        Third::Absent => spawn(witness::move_only_vote(simulation.clone())),
         Third::Witness => spawn(witness::choose_voters(simulation.clone())),
         Third::Place | Third::Fence => spawn(place::choose_voters(simulation.clone())),
     }
@@ -103,7 +104,7 @@ async fn live(simulation: Simulation, scenario: Scenario) {
 pub(crate) async fn form(simulation: &Simulation, third: Third) {
     let (with_witness, with_place) = (third == Third::Witness, matches!(third, Third::Place | Third::Fence));
     simulation.lock().has_fences = third == Third::Fence;
-    let count = if with_place { 2 } else { 3 };
+    let count = if with_place || third == Third::Absent { 2 } else { 3 };
     let nodes: Vec<NodeId> = (0..count).map(|_| simulation.add_machine()).collect();
     if let Some(third) = simulation.lock().machines.get_mut(&NodeId(3)) {
         third.is_witness = with_witness;
@@ -125,6 +126,10 @@ pub(crate) async fn form(simulation: &Simulation, third: Third) {
         }
         for node in &nodes[1..] {
             first.engine.add_learner(*node, Duration::from_secs(5)).await.ok()?;
+        }
+        if third == Third::Absent {
+            let confirm = proposal(u64::MAX - 2, Command::Confirm { node: NodeId(2) });
+            return first.engine.propose(confirm, Duration::from_secs(5)).await.ok().map(drop);
         }
         if with_place {
             let place = proposal(u64::MAX - 2, place::new_place(simulation));

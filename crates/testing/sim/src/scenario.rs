@@ -16,6 +16,8 @@ pub enum Third {
     Place,
     /// The fence devices of the two nodes.
     Fence,
+    /// Nobody: one of the two nodes votes, and hands its vote over.
+    Absent,
 }
 
 /// A kind of trouble: how likely each fault is in a step, in proportion.
@@ -69,7 +71,7 @@ const NOTHING: Scenario = Scenario {
 };
 
 /// Every kind of trouble.
-pub const SCENARIOS: [Scenario; 10] = [
+pub const SCENARIOS: [Scenario; 11] = [
     Scenario {
         name: "network: cut in halves, one way, lossy, late and repeating",
         // Long enough for a cut to cost the leader its lease, and the others an election.
@@ -193,6 +195,19 @@ pub const SCENARIOS: [Scenario; 10] = [
         calm: 4,
         third: Third::Fence,
         meets: &["a node left to vote alone", "three voters again", "nodes fenced", "restarts"],
+        ..NOTHING
+    },
+    Scenario {
+        name: "two nodes and nothing else: the vote is handed over while they are cut off and restarted",
+        steps: 14,
+        pause_ms: 700,
+        network: 3,
+        weather: 2,
+        power: 1,
+        kills: 2,
+        calm: 5,
+        third: Third::Absent,
+        meets: &["a node left to vote alone", "the only vote was handed over", "leases renewed", "restarts"],
         ..NOTHING
     },
 ];

@@ -39,6 +39,24 @@ pub(crate) async fn choose_voters(simulation: Simulation) {
     }
 }
 
+/// Two nodes without a third vote: the leader votes alone, and now and then hands over as a daemon does that stops.
+pub(crate) async fn move_only_vote(simulation: Simulation) {
+    loop {
+        sleep(LOOK).await;
+        for (_, process) in simulation.processes() {
+            let engine = &process.engine;
+            let is_due = simulation.dice.percent(10) && !simulation.lock().clients_stop;
+            let Some(partner) = engine.answering_partner().filter(|_| is_due) else {
+                lead(&simulation, engine).await;
+                continue;
+            };
+            if engine.share_vote(CHANGE).await && engine.transfer_leadership(partner).await.is_ok() {
+                simulation.count("the only vote was handed over");
+            }
+        }
+    }
+}
+
 async fn attend(simulation: &Simulation, witness: &SimEngine) {
     if witness.standing().role == Role::Leader {
         simulation.count("the witness led");

@@ -159,7 +159,7 @@ impl Client {
 
     /// Makes the answering node the only voter, without the nodes that are lost for good.
     pub async fn quorum_force(&self, request: &QuorumForce) -> Result<Changed, ClientError> {
-        self.ask(Ask::post(paths::QUORUM_FORCE, request, JOIN_MAX)).await
+        self.ask(Ask::post(paths::QUORUM_FORCE, request, JOIN_MAX * if request.fence { 10 } else { 1 })).await
     }
 
     /// Gives a place the third vote.

@@ -28,6 +28,9 @@ pub struct QuorumForce {
     /// Those of them whose data is wiped before they start again.
     #[serde(default)]
     pub will_be_wiped: Vec<String>,
+    /// Switch them off by their fence devices first, and leave them off.
+    #[serde(default)]
+    pub fence: bool,
 }
 
 /// Give a place that runs no code the third vote of two nodes.

@@ -234,6 +234,16 @@ catalogue! {
             device every 5 minutes.",
     remedy: "Mend it before the node is lost: `steadfast status` shows the alarm until the device answers.";
 
+    20921 StorageFenced "STORAGE_FENCED" Warning {
+        /// the node
+        node: NodeName,
+        /// the agent that did it
+        agent: String,
+    } => "The agent {agent} cut node {node} off from its storage. Its groups can start elsewhere."
+    cause: "The node was lost, and its groups would have waited for a person or for long.",
+    remedy: "The node unfences itself when it is back and has stopped its former groups. `steadfast events --node` with \
+             its name shows what happened before.";
+
     20917 DuplicateAddress "DUPLICATE_ADDRESS" Warning {
         /// which address
         address: String,

@@ -37,6 +37,15 @@ impl Feeding {
 }
 
 impl Runner {
+    /// Whether every resource here is known to be stopped, or runs under a valid lease.
+    #[must_use]
+    pub fn runs_only_under_lease(&self, clock: super::Clock) -> bool {
+        self.groups.values().all(|local| match local.opened {
+            Some(opened) => opened.phase != super::local::Phase::Closing && !self.remaining(clock).is_zero(),
+            None => local.units.values().all(|unit| unit.state == planner::State::Offline),
+        })
+    }
+
     /// Whether this node has what the database says that it has for a guard. Where it has less, nothing is opened
     /// here until the database says so: others would wait for too short a time.
     pub fn keeps_its_word(&mut self, keeps: bool) {

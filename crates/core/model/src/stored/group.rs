@@ -149,6 +149,9 @@ pub struct NodeMeans {
     /// protocol 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub units: Option<BTreeSet<String>>,
+    /// `sbd` runs there, so that `fence_sbd` can switch it off. Since protocol 2.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sbd: bool,
 }
 
 impl NodeMeans {

@@ -88,6 +88,7 @@ impl Samples for FailureRecord {
 impl Samples for NodeMeans {
     fn samples() -> Vec<Self> {
         let full = Self {
+            sbd: false,
             gate: Some(GateKind::Bpf),
             cgroup_gate: true,
             watchdog: Some(WatchdogRecord { timeout_ms: 10_000, granularity_ms: 1_000 }),

@@ -213,7 +213,10 @@ impl<R: AsyncRuntime> Engine<R> {
             return Err(ProposeError::TooLong(bytes));
         }
         match R::timeout(within, self.0.raft.client_write(proposal)).await {
-            Ok(Ok(written)) => Ok(written.data),
+            Ok(Ok(written)) => {
+                self.wait_for_partner_disk(written.log_id.index, within / 2).await;
+                Ok(written.data)
+            }
             Ok(Err(error)) => Err(self.not_written(&error)),
             Err(_late) => Err(ProposeError::Undecided),
         }

@@ -39,7 +39,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     let command = JoinCommand { address: args.address.to_string(), token };
     let done = wait(&client, &command, context).await?;
     let out = &mut *context.out;
-    let votes = if done.voter { "votes" } else { "does not vote: the cluster has all the voters it needs" };
+    let votes = if done.voter { "votes" } else { "does not vote; `steadfast status` shows the voters" };
     out.say(&format!("{} is a member of {} and {votes}", done.node, done.cluster));
     for warning in &done.warnings {
         out.say(&format!("{} {}", tone("warning:", Tone::Doubt), clean(warning)));

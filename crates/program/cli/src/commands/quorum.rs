@@ -40,14 +40,17 @@ pub(crate) enum Command {
         /// Those whose data directory will be wiped before they start again; asked for where no witness would stop them
         #[arg(long, value_name = "NODES", value_delimiter = ',')]
         will_be_wiped: Vec<NodeName>,
+        /// Switch the lost nodes off by their fence devices, and leave them off; instead of --will-be-wiped
+        #[arg(long)]
+        fence: bool,
     },
 }
 
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let done = match command {
-        Command::Force { lost, will_be_wiped } => {
+        Command::Force { lost, will_be_wiped, fence } => {
             let names = |nodes: Vec<NodeName>| nodes.into_iter().map(Into::into).collect();
-            let request = QuorumForce { lost: names(lost), will_be_wiped: names(will_be_wiped) };
+            let request = QuorumForce { lost: names(lost), will_be_wiped: names(will_be_wiped), fence };
             context.client()?.quorum_force(&request).await?
         }
         Command::Set { place, credentials } => {

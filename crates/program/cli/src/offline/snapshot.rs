@@ -35,6 +35,8 @@ struct Quorum {
     /// `w1 at 10.0.0.9:7400: up, votes`.
     #[serde(default)]
     witness: Option<String>,
+    #[serde(default)]
+    votes: u32,
 }
 
 #[derive(Debug, Deserialize)]
@@ -44,6 +46,8 @@ struct Node {
     state: Option<String>,
     #[serde(default)]
     lease_remaining_ms: Option<u64>,
+    #[serde(default)]
+    voter: bool,
     #[serde(default)]
     not_ready: Vec<Unready>,
     #[serde(default)]
@@ -154,7 +158,9 @@ impl Snapshot {
             };
             groups.insert(name.clone(), self.group(group, &name, spec, as_of_ms, &mut notes));
         }
-        (View { nodes, groups, witness: self.witness(), ..View::default() }, notes)
+        let only_voter =
+            self.nodes.iter().find(|node| node.voter && self.quorum.votes == 1).map(|node| node.name.clone());
+        (View { nodes, groups, only_voter, witness: self.witness(), ..View::default() }, notes)
     }
 
     /// The networks of the witness, if it is there.

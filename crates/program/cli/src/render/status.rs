@@ -87,7 +87,15 @@ fn if_lost(status: &Status, width: Option<u16>) -> String {
             true => "; a witness prevents that: `steadfast token create --witness`",
             false => "",
         };
-        let line = format!("if one more voter is lost, the cluster stops{more}");
+        let line = match status.nodes.as_slice() {
+            [voter, other] | [other, voter]
+                if voter.voter && !other.voter && other.state != api::NodeState::Down =>
+            {
+                let advice = more.replace("; a", " A");
+                format!("If {} is lost, {} stops too.{advice}", clean(&voter.name), clean(&other.name))
+            }
+            _ => format!("if one more voter is lost, the cluster stops{more}"),
+        };
         return format!("{}\n", tone(&wrap(&line, width, 2), Tone::Doubt));
     }
     let expected: Vec<_> = status.groups.iter().filter_map(|group| group.if_lost.clone()).collect();

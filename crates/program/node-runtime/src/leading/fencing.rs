@@ -4,15 +4,19 @@
 //! meanwhile: a group that they free sooner is taken over sooner, and a device that fails delays nothing.
 //!
 //! * `devices`: whether the devices answer, asked before they are needed.
+//! * `storage`: devices that only cut a node off from its disks.
+//! * `target`: this node's part in its own devices.
 
 pub mod devices;
+mod storage;
 mod stuck;
+pub mod target;
 
 use crate::node::Node;
 use crate::planning;
 use fencing::{Device, FenceError};
 use model::stored::{Actor, ClusterState, Command, NodeRecord};
-use model::{AbsolutePath, NodeId};
+use model::{AbsolutePath, NodeId, NodeName};
 use node_data::clock;
 use planner::Takeover;
 use std::collections::BTreeMap;
@@ -40,6 +44,10 @@ const COLD_START: Duration = Duration::from_secs(300);
 const SILENT: Duration = Duration::from_secs(15);
 
 const LOST: &str = "it was lost";
+
+/// The reason for which a storage fence cannot stand in for a power switch.
+pub(crate) const STORAGE_ONLY: &str =
+    "it only cuts the node off from its storage; this needs a device that switches the power";
 
 /// Fences, for ever, while this node leads.
 pub async fn run(node: Arc<Node>) {
@@ -97,7 +105,14 @@ async fn fence(node: &Arc<Node>, state: &ClusterState, id: NodeId, record: &Node
     let name = &record.name;
     let failed = |problem: String| node.log.raise(events::FenceFailed { node: name.clone(), problem });
     for path in state.spec.fence(name) {
-        let device = match switch_off(node, path).await {
+        if let Some(device) = storage::storage_device(path).await {
+            match storage::cut_off(node, id, name, &device).await {
+                Ok(()) => return,
+                Err(problem) => failed(format!("{path}: {problem}")),
+            }
+            continue;
+        }
+        let device = match switch_off(node, name, path).await {
             Ok(device) => device,
             Err(error) => {
                 failed(error.to_string());
@@ -129,13 +144,25 @@ async fn fence(node: &Arc<Node>, state: &ClusterState, id: NodeId, record: &Node
 }
 
 /// Switches a node off by one device. Returns that device once it has confirmed it.
-pub(crate) async fn switch_off(node: &Node, path: &AbsolutePath) -> Result<Device, FenceError> {
+pub(crate) async fn switch_off(
+    node: &Node,
+    target: &NodeName,
+    path: &AbsolutePath,
+) -> Result<Device, FenceError> {
+    let refused =
+        |problem: &str| FenceError::File { path: path.as_path().to_owned(), problem: problem.to_owned() };
     if node.leading.fences.is_misplaced(path) {
-        let problem =
-            "it said \"off\" while the node was up, so its outlet is another one; nothing was switched off";
-        return Err(FenceError::File { path: path.as_path().to_owned(), problem: problem.to_owned() });
+        return Err(refused(
+            "it said \"off\" while the node was up, so its outlet is another one; nothing was switched off",
+        ));
     }
     let device = Device::read(path.as_path())?;
+    if let Some(problem) = devices::missing_sbd(node, target, &device) {
+        return Err(refused(&problem));
+    }
+    if device.needs_unfencing().await {
+        return Err(refused(STORAGE_ONLY));
+    }
     device.switch_off().await?;
     Ok(device)
 }

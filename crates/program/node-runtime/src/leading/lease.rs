@@ -175,7 +175,13 @@ impl Leases {
         self.takeover_after(node, group, owner, wait(state, group, owner, &copy))
     }
 
-    fn takeover_after(&self, node: &Node, group: &GroupName, owner: NodeId, wait: Wait) -> planner::Takeover {
+    pub(super) fn takeover_after(
+        &self,
+        node: &Node,
+        group: &GroupName,
+        owner: NodeId,
+        wait: Wait,
+    ) -> planner::Takeover {
         let others: Vec<NodeId> = node.peers(|peers| peers.up().collect());
         let now = clock::moment();
         let inner = self.lock();

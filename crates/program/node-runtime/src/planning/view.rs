@@ -46,7 +46,15 @@ pub fn view(node: &Node, state: &ClusterState, reports: &Reports) -> View {
         }
     };
     let witness = witness.flat_map(|(id, record)| met_at(*id, record)).collect();
-    View { now: now(), nodes: nodes.collect(), groups, old_defaults: !state.speaks(2), witness }
+    let only_voter = only_voter(node, state);
+    View { now: now(), nodes: nodes.collect(), groups, old_defaults: !state.speaks(2), witness, only_voter }
+}
+
+/// The one of two nodes that has the only vote.
+fn only_voter(node: &Node, state: &ClusterState) -> Option<model::NodeName> {
+    let voters = (state.nodes.len() == 2).then(|| node.standing())??.voters;
+    let voter = voters.first().filter(|_| voters.len() == 1)?;
+    state.nodes.get(voter).map(|record| record.name.clone())
 }
 
 /// The attributes that agents set, by node.

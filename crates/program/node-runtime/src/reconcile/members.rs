@@ -97,6 +97,13 @@ fn choose(node: &Node, standing: &Standing, state: &ClusterState) -> BTreeSet<No
     let is_there = |id: NodeId| node.is_up(id) && third_vote::is_answering(node, standing, state, id);
     let members: Vec<Member> = state
         .members()
+        // A join that is never completed must not make three nodes of two.
+        .filter(|(id, record)| {
+            record.confirmed
+                || standing.voters.contains(id)
+                || standing.caught_up(*id)
+                || state.witnesses.contains_key(id)
+        })
         .map(|(id, record)| Member {
             id,
             domain: state.spec.failure_domain(&record.name).cloned(),
@@ -108,7 +115,11 @@ fn choose(node: &Node, standing: &Standing, state: &ClusterState) -> BTreeSet<No
             witness: state.witnesses.contains_key(&id),
         })
         .collect();
-    voters::choose(&members, standing.node)
+    if state.speaks(2) {
+        voters::choose(&members, standing.node)
+    } else {
+        voters::choose_for_first_protocol(&members)
+    }
 }
 
 fn raise_changes(node: &Node, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId>) {

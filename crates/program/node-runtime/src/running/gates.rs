@@ -127,6 +127,7 @@ impl Gates {
         let covered = self.gate.as_ref().filter(|_| self.problems().is_empty());
         let kind = covered.map(Gate::kind);
         NodeMeans {
+            sbd: false,
             gate: kind.map(|kind| match kind {
                 Kind::Bpf => GateKind::Bpf,
                 Kind::Nftables => GateKind::Nftables,

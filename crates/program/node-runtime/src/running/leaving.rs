@@ -10,6 +10,7 @@ use crate::node::Node;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use store::engine::Standing;
 use tokio::time::{Instant, timeout_at};
 
 /// How long a service manager is asked to wait, and so how long leaving may take: a database may need a
@@ -17,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 pub const LEAVE: Duration = Duration::from_secs(75);
 
 /// How long the leader may take to change the voters.
-const VOTE: Duration = Duration::from_secs(2);
+const VOTE: Duration = Duration::from_secs(10);
 
 /// Without a majority nothing moves; then it is only stopped.
 const STOP: Duration = Duration::from_secs(60);
@@ -46,12 +47,13 @@ pub async fn leave(node: &Arc<Node>) {
     let _ = timeout_at(Instant::now() + STOP, stopped).await;
 }
 
-/// Beside two nodes and a witness: waits until the leader counts on this node's vote no more. The other node then needs
-/// nobody while this one is away, not even the witness. If that takes too long, this node ends all the same.
+/// Of two nodes: waits until the change that takes this node's vote is committed. The other node then needs nobody while
+/// this one is away, not even a third vote. If that takes too long, this node ends all the same.
 pub async fn give_up_vote(node: &Node) {
-    let votes = || node.standing().is_some_and(|standing| standing.voters.contains(&standing.node));
+    let shares_vote = |it: Standing| it.changing || (it.voters.len() > 1 && it.voters.contains(&it.node));
+    let votes = || node.standing().is_some_and(shares_vote);
     let until = Instant::now() + VOTE;
-    let is_pair = || node.state().nodes.len() == 2 && !node.state().witnesses.is_empty();
+    let is_pair = || node.state().nodes.len() == 2 && node.state().speaks(2);
     // A leader that has just handed over knows its successor in a moment, so it is no matter who leads now.
     while is_pair() && votes() && node.quorum().in_reach() && !everything_stays(node) {
         if Instant::now() > until {

@@ -154,6 +154,21 @@ pub(super) fn not_safe(node: &Node) -> Vec<Alarm> {
     concerns::not_safe(node, &node.state()).into_iter().map(alarm).collect()
 }
 
+/// A witness whose heartbeats arrive while its answers come too late to count; known to the leader.
+pub(super) fn slow_witness(node: &Node) -> Option<Alarm> {
+    let (state, timers) = (node.state(), node.timers());
+    let (id, record) = state.witnesses.iter().find(|(id, it)| it.place.is_none() && node.is_up(**id))?;
+    let age = node.standing()?.peers.get(id)?.answered_age?;
+    (age > timers.silence * 2).then(|| Alarm {
+        event: events::ThirdVoteUnusable::ENTRY.id,
+        node: record.name.to_string(),
+        text: format!(
+            "the witness does not answer within {} ms, so a takeover may fail; mend its line, or use a slower profile",
+            timers.heartbeat.as_millis()
+        ),
+    })
+}
+
 /// The types that cannot be loaded on a node: one alarm for all with the same reason.
 fn lost_types(record: &NodeRecord) -> Vec<Alarm> {
     let mut kinds_of: BTreeMap<(u32, &str), Vec<&str>> = BTreeMap::new();

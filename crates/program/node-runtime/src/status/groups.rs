@@ -52,7 +52,8 @@ pub async fn groups_here(node: &Arc<Node>) -> ClusterGroups {
     let here = node.clone();
     let shown = scheduling::run_below_real_time(move || {
         let leads = crate::planning::leads(&here);
-        let alarms = if leads { super::alarms::not_safe(&here) } else { Vec::new() };
+        let mut alarms = if leads { super::alarms::not_safe(&here) } else { Vec::new() };
+        alarms.extend(super::alarms::slow_witness(&here));
         ClusterGroups { groups: shown_groups(&here), alarms }
     });
     match shown.await.map_err(tokio::task::JoinError::try_into_panic) {

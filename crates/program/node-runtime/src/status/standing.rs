@@ -3,6 +3,7 @@
 use crate::node::obstacle::Obstacle;
 use crate::node::{Node, quorum::Quorum};
 use api::{Phase, Standing};
+use model::ClusterName;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::Stopped;
@@ -77,7 +78,12 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
         };
         return (Phase::Member, text, None);
     }
-    if node.confirmation.is_awaited.load(Ordering::Relaxed) {
+    describe_waiting(node, quorum, cluster)
+}
+
+/// The reason for which a member without an obstacle does not work yet.
+fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Phase, String, Option<String>) {
+    if node.confirmation.is_awaited.load(Ordering::Relaxed) && node.engine().is_some() {
         let others: Vec<String> = node.other_members().iter().map(|other| other.name.to_string()).collect();
         let lost: Vec<String> = node.others().iter().map(|other| other.name.to_string()).collect();
         let text = format!(
@@ -91,9 +97,19 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
         );
         return (Phase::NoQuorum, text, Some(next));
     }
-    if quorum.votes == 0 || quorum.has || state.cluster.is_none() {
+    if quorum.votes == 0 || quorum.has || node.state().cluster.is_none() {
         let text = format!("joining cluster {cluster}: waiting for its database{}", silent_members(node));
         return (Phase::Joining, text, None);
+    }
+    if let [other] = node.others().as_slice()
+        && !node.is_up(other.id)
+        && (quorum.votes == 1 || quorum.in_reach())
+    {
+        let name = &other.name;
+        let why = if quorum.votes == 1 { "has the only vote" } else { "may have newer changes" };
+        let text = format!("no quorum: this node waits for {name}, which {why}{}", silent_members(node));
+        let next = format!("start {name}; if it is lost for good: steadfast quorum force --lost {name}");
+        return (Phase::NoQuorum, text, Some(next));
     }
     let text = format!(
         "no quorum: {} of {}, needs {}{}",
@@ -103,7 +119,7 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
         if quorum.in_reach() { "; an election is under way".to_owned() } else { silent_members(node) }
     );
     let next = "start the missing nodes, or mend the network between them; steadfast events --since 1h";
-    (Phase::NoQuorum, text, command(next))
+    (Phase::NoQuorum, text, Some(next.to_owned()))
 }
 
 /// `; last seen n2 12 s ago, n3 never`: those that are not heard from now.

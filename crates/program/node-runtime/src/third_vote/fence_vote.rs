@@ -100,9 +100,9 @@ pub async fn run(node: Arc<Node>) {
 }
 
 /// Switches a node off by the first of its devices that can. Returns that one.
-async fn switch_off(node: &Node, state: &ClusterState, name: &NodeName) -> Option<Device> {
+pub(crate) async fn switch_off(node: &Node, state: &ClusterState, name: &NodeName) -> Option<Device> {
     for path in state.spec.fence(name) {
-        match ask_device(node, path).await {
+        match ask_device(node, name, path).await {
             Ok(device) => {
                 let (agent, reason) = (device.agent().to_owned(), "it was lost".to_owned());
                 node.log.raise(events::NodeFenced { node: name.clone(), agent, reason });

@@ -2,7 +2,7 @@
 
 use super::fence_vote::{self, is_fence};
 use super::{LIMIT, problem_of};
-use crate::leading::fencing::devices;
+use crate::leading::fencing::{STORAGE_ONLY, devices};
 use crate::node::Node;
 use api::{Problem, ProblemKind, ThirdVoteRequest, ThirdVoteShown};
 use model::stored::{Actor, ClusterState, Command, VotePlace};
@@ -91,7 +91,11 @@ async fn set_fence(
     }
     for other in node.others() {
         for path in state.spec.fence(&other.name) {
-            devices::ask(node, &other.name, path).await.map_err(conflict)?;
+            if devices::ask(node, &other.name, path).await.map_err(conflict)?.needs_unfencing().await {
+                return Err(
+                    conflict(format!("{path}: {STORAGE_ONLY}")).next("steadfast quorum set disk:DEVICE")
+                );
+            }
         }
     }
     if state.vote_place().is_some_and(|(_, known)| is_fence(known)) {

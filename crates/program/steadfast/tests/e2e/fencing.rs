@@ -220,3 +220,75 @@ fn after_a_power_cut_a_node_alone_waits_for_the_other_and_fences_nothing() {
     boot(other);
     leader.until("three votes again", three_votes);
 }
+
+#[test]
+fn a_confirmed_fence_lets_the_quorum_be_forced_and_the_node_stays_off() {
+    let cluster = formed!(2);
+    with_devices(&cluster, true);
+    let [n1, n2] = cluster.all();
+    n1.apply(PAIR).ok();
+    wait_for("it runs", || online_on(n2, "web"));
+    n1.host().kill().unwrap();
+    n2.until("no quorum", |status| status.quorum.missing == ["n1"]);
+    n2.run("quorum force --lost n1").refused(&["--lost n1 --fence"]);
+    n2.write_file("/root/plug", "agent=fence_liar\n");
+    n2.run("quorum force --lost n1 --fence").refused(&["nothing was forced"]);
+    n2.write_file("/root/plug", "agent=fence_lab\n");
+    n2.write_file("/root/pulled", "");
+    n2.ok("quorum force --lost n1 --fence");
+    wait_for("it runs here", || online_on(n2, "web").filter(|owner| owner == "n2"));
+    assert!(!has(n2, "/root/on"));
+}
+
+/// Stands in for a disk with registrations. Each node has its own copy of the key, which the test keeps in step.
+const REGISTRATIONS: &str = r#"#!/bin/sh
+while read -r line; do case $line in action=*) action=${line#action=};; esac; done
+case $action in off) rm /root/key;; on) touch /root/key;; status) [ -e /root/key ] || exit 2;; esac
+"#;
+
+/// Two nodes, of which n2 has the group and this agent as its device. The group's program notes a start without the key.
+fn with_stand_in<'c>(cluster: &'c Cluster, agent: &str) -> [Node<'c>; 2] {
+    with_devices(cluster, true);
+    for node in cluster.nodes() {
+        node.write_file("/root/plug", format!("agent={agent}\n"));
+        node.write_file("/usr/sbin/fence_lab", REGISTRATIONS);
+        node.within(|| std::fs::rename("/usr/sbin/fence_lab", format!("/usr/sbin/{agent}"))).unwrap();
+    }
+    let [n1, n2] = cluster.all();
+    n1.write_file("/root/key", "");
+    let command = r#""/bin/sh", "-c", "[ -e /root/key ] || touch /root/early; exec sleep 1000""#;
+    n1.apply(
+        &FILE.replace("n3", "n2").replace("\"/root/liar\", ", "").replace(r#""/bin/sleep", "1000""#, command),
+    )
+    .ok();
+    wait_for("n2 has it", || online_on(n1, "web").filter(|owner| owner == "n2"));
+    [n1, n2]
+}
+
+#[test]
+fn a_node_is_cut_off_from_its_storage_and_unfences_itself_before_it_starts_a_group() {
+    let cluster = formed!(2);
+    let [n1, n2] = with_stand_in(&cluster, "fence_scsi");
+    cluster.lab().cut(lab::Traffic::of_host(n2.host())).unwrap();
+    wait_for("it is taken over", || online_on(n1, "web").filter(|owner| owner == "n1"));
+    n1.tells(events::StorageFenced::ENTRY);
+    assert!(!has(n1, "/root/key"), "only the node itself may unfence");
+    n2.within(|| std::fs::remove_file("/root/key")).unwrap();
+    cluster.lab().heal().unwrap();
+    cluster.settled(&[n1, n2]);
+    n1.ok("group move web --to n2");
+    assert!(has(n2, "/root/key") && !has(n2, "/root/early"));
+}
+
+#[test]
+fn fence_sbd_is_used_only_while_sbd_runs_on_the_target() {
+    let cluster = formed!(2);
+    let [n1, n2] = with_stand_in(&cluster, "fence_sbd");
+    let refused =
+        n1.until("an alarm", |it| it.alarms.iter().any(|alarm| alarm.text.contains("sbd runs on n2")));
+    let sbd = "cp /bin/sleep /root/sbd; echo $$ >/run/sbd.pid; exec /root/sbd 1000";
+    n2.host().command("sh").args(["-c", sbd]).start_daemon("sbd").unwrap();
+    n1.until("n2 has reported it", |status| status.revision > refused.revision);
+    n2.host().kill().unwrap();
+    assert!(n1.tells(events::NodeFenced::ENTRY).text.contains("fence_sbd"));
+}

@@ -62,7 +62,7 @@ fn status_in_json_holds_what_the_contract_promises() {
     assert_eq!(at("/node"), "n1");
     assert_eq!(at("/profile"), "default");
     assert_eq!(at("/quorum/has"), true);
-    assert_eq!((at("/quorum/votes"), at("/quorum/needed")), (&2.into(), &2.into()));
+    assert_eq!((at("/quorum/votes"), at("/quorum/needed")), (&1.into(), &1.into()));
     assert!(at("/quorum/witness").is_null() && at("/baseline/generation").is_null());
     assert!(at("/baseline/rollout").is_null() && at("/nodes/0/lease_remaining_ms").is_u64());
     assert!(at("/revision").is_u64() && at("/leader").is_string());

@@ -38,6 +38,7 @@ mod hostile_input;
 mod mariadb;
 mod mixed_versions;
 mod network_faults;
+mod only_vote;
 mod ordinary_life;
 mod planning;
 mod plugins;

@@ -219,7 +219,7 @@ fn a_joiner_killed_while_it_joins_becomes_a_member_by_itself_or_its_token_is_sti
         if n2.status().cluster.is_none() {
             n2.join_with(n1, &token).ok();
         }
-        n2.until("a full member", |status| status.quorum.has && status.quorum.votes == 2);
+        n2.until("a full member", |status| status.standing.phase == api::Phase::Member);
         assert_eq!(n1.status().nodes.len(), 2);
         n2.apply("[cluster]\nname = \"shop\"\n# whole\n").ok();
     }

@@ -60,7 +60,7 @@ fn either_node_may_fail_then_the_place_and_the_last_one_may_restart() {
     boot(n2);
     boot(n1);
     n1.until("three votes again", three_votes);
-    assert_eq!(n1.ok("export"), FILE.replace("1000", "1001"));
+    eventually("it has caught up", || n1.ok("export") == FILE.replace("1000", "1001"));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_node_that_was_away_forms_nothing_with_the_place_and_one_that_was_alone_goes
     online_on(n2, n2);
     boot(n1);
     n1.until("three votes again", three_votes);
-    assert_eq!(n1.ok("export"), FILE);
+    eventually("it has caught up", || n1.ok("export") == FILE);
 }
 
 #[test]

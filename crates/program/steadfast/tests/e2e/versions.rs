@@ -152,6 +152,18 @@ fn a_node_of_an_incompatible_version_is_refused_and_its_token_stays_good() {
 }
 
 #[test]
+fn a_witness_of_an_older_version_is_refused() {
+    let cluster = formed!(1 of 2);
+    let [n1, n2] = cluster.all();
+    let old = ByHand::new(n2);
+    let asked = old.request(&n1.token("--witness"));
+    let answer =
+        old.ask(n1, &JoinRequest { witness: true, protocol: ProtocolRange { min: 1, max: 1 }, ..asked });
+    assert!(answer.status >= 400 && answer.body.contains("protocol"), "{answer:?}");
+    assert_eq!(n1.status().quorum.witness, None);
+}
+
+#[test]
 fn a_node_of_another_compatible_version_is_admitted_and_the_difference_noted() {
     let cluster = formed!(1 of 2);
     let [n1, n2] = cluster.all();

@@ -55,7 +55,7 @@ fn either_node_may_fail_then_the_witness_and_the_last_one_may_restart() {
     n1.start();
     n3.start_witness();
     n1.until("three votes again", |status| status.quorum.votes == 3 && status.quorum.present == 3);
-    assert_eq!(n1.ok("export"), FILE.replace("1000", "1001"));
+    eventually("it has caught up", || n1.ok("export") == FILE.replace("1000", "1001"));
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn a_node_that_was_away_while_the_other_voted_alone_forms_nothing_with_the_witne
     n2.host().start().unwrap();
     n2.start();
     n1.until("three votes again", |status| status.quorum.has && status.quorum.votes == 3);
-    assert_eq!(n1.ok("export"), FILE);
+    eventually("it has caught up", || n1.ok("export") == FILE);
     assert!(n3.daemon().is_running());
 }
 

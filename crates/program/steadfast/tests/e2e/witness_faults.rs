@@ -114,3 +114,41 @@ fn a_witness_that_is_restored_from_a_backup_has_no_vote() {
     n3.until("it is refused", |status| status.standing.text.contains("its data directory is an older copy"));
     n1.until("it counts as missing", |status| status.quorum.missing == ["n3"] && status.quorum.has);
 }
+
+fn alarm_about(status: &Status, node: &str, words: &str) -> bool {
+    status.alarms.iter().any(|alarm| alarm.node == node && alarm.text.contains(words))
+}
+
+#[test]
+fn a_witness_whose_answers_do_not_arrive_in_time_is_reported_and_delays_no_write() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, n3] = pair(&cluster);
+    let nft = |script: &str| assert!(n3.host().command("nft").arg(script).status().unwrap().success());
+    // Its heartbeats are datagrams, and pass.
+    nft("add table inet slow; add chain inet slow out { type filter hook output priority 0; }; \
+         add rule inet slow out tcp sport 7400 drop");
+    n2.until("an alarm", |status| alarm_about(status, "n3", "does not answer within"));
+    n1.apply(FILE).ok();
+    nft("delete table inet slow");
+    n2.until("no alarm", |status| status.alarms.is_empty() && three_voters(status));
+}
+
+#[test]
+fn a_witness_with_a_full_disk_says_so_and_votes_again_when_there_is_space() {
+    let cluster = formed!(2 of 3);
+    let disk = cluster.node(3).host().small_disk("/steadfast/data", 96 << 20).unwrap();
+    let [n1, n2, n3] = pair(&cluster);
+    disk.fill().unwrap();
+    let mut file = FILE.to_owned();
+    eventually("the witness is missed", || {
+        file.push_str(&"# a comment that takes space\n".repeat(500));
+        n1.apply(&file).ok();
+        n1.status().quorum.missing == ["n3"]
+    });
+    n3.until("its disk is full", |status| status.standing.text.contains("No space left"));
+    disk.free().unwrap();
+    n2.until("three votes again", |status| status.alarms.is_empty() && three_voters(status));
+    n1.host().kill().unwrap();
+    online_on(n2, n2);
+    assert_eq!(n2.ok("export"), file);
+}

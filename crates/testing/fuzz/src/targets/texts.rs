@@ -68,3 +68,20 @@ pub(super) const CONFIGURATION: Target = Target {
     seeds: || corpus::files(&["testing/fuzz/corpus/configuration"]),
     words: &["node = \"n1\"\n", "networks = [", "[::1]:7400", "127.0.0.1", "listen", "\"", "\\u", "'''", "="],
 };
+
+/// The file of a fence device.
+pub(super) const FENCE_DEVICE: Target = Target {
+    name: "fence-device",
+    reads: "the file of a fence device",
+    run: |bytes| match fencing::Device::parse(&String::from_utf8_lossy(bytes)) {
+        Ok(device) => ensure(
+            device.agent().starts_with("fence_") && !device.agent().contains('/'),
+            "any program is run",
+        ),
+        Err(reason) => ensure(!reason.is_empty(), "a file was refused without a reason"),
+    },
+    seeds: || {
+        vec![b"# n1\nagent=fence_apc\nplug=1\npcmk_off_timeout=20s\nagent=fence_apc\nplug=2\n".to_vec()]
+    },
+    words: &["agent=", "action=", "pcmk_off_retries=", "../"],
+};

@@ -4,7 +4,7 @@ use super::seed_range::seeds;
 use crate::{SCENARIOS, Scenario, run};
 use std::collections::BTreeMap;
 
-/// Seeds for each scenario; there are ten.
+/// Seeds for each scenario.
 const SEEDS: u64 = 90;
 
 fn check(scenario: &Scenario) {
@@ -46,4 +46,5 @@ scenarios! {
     two_nodes_and_a_witness = 7
     two_nodes_and_a_record = 8
     two_nodes_and_fence_devices = 9
+    two_nodes_and_nothing_else = 10
 }

@@ -111,6 +111,7 @@ fn cluster(status: &Status) -> Fact {
     Fact::new(Kind::Cluster, Some(&status.node), text)
         .with("phase", word(status.standing.phase))
         .with("votes", quorum.votes)
+        .with("nodes", status.nodes.len())
         .with("witness", witness)
 }
 

@@ -73,7 +73,12 @@ pub async fn force_quorum(
 ) -> Answer<Changed> {
     only_here(&connection)?;
     let revision = node_runtime::force::force(&node, actor, &request).await?;
-    let text = format!("{} goes on alone; let new nodes join, and a new witness", node.name());
+    let mut text = format!("{} goes on alone; let new nodes join, and a new witness", node.name());
+    if request.fence {
+        text.push_str(
+            "; the lost nodes stay switched off: wipe their `data_dir` before their daemons start again",
+        );
+    }
     Ok(Json(Changed { revision: revision.0, text }))
 }
 

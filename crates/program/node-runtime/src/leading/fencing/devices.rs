@@ -8,6 +8,7 @@ use model::{AbsolutePath, NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Between two questions to a device.
 const CHECK: Duration = Duration::from_secs(300);
@@ -15,8 +16,8 @@ const CHECK: Duration = Duration::from_secs(300);
 /// The same while one of them cannot be relied on, so that the alarm ends soon after the cause.
 const CHECK_AGAIN: Duration = Duration::from_secs(30);
 
-/// Before the first one.
-const FIRST_CHECK: Duration = Duration::from_secs(10);
+/// After a start or a change of the devices: by then the other nodes are heard, and have unfenced themselves.
+const FIRST_CHECK: Duration = Duration::from_secs(4);
 
 /// The state of the fence devices.
 #[derive(Debug, Default)]
@@ -70,11 +71,15 @@ impl Fences {
 
 /// Asks the devices of all other nodes, for ever.
 pub async fn check(node: Arc<Node>) {
-    tokio::time::sleep(FIRST_CHECK).await;
     loop {
+        tokio::time::sleep(FIRST_CHECK).await;
+        let checked = node.state().spec.clone();
         check_once(&node).await;
         let is_well = node.leading.fences.known().unusable.is_empty();
-        tokio::time::sleep(if is_well { CHECK } else { CHECK_AGAIN }).await;
+        let due = Instant::now() + if is_well { CHECK } else { CHECK_AGAIN } - FIRST_CHECK;
+        while Instant::now() < due && node.state().spec.nodes == checked.nodes {
+            node_data::clock::beat(Duration::from_secs(1)).await;
+        }
     }
 }
 
@@ -111,7 +116,15 @@ pub(crate) async fn ask(node: &Node, of: &NodeName, path: &AbsolutePath) -> Resu
     let device = Device::read(path.as_path()).map_err(|error| error.to_string())?;
     let is_up = || node.state().node_named(of).is_some_and(|(id, _)| node.is_up(id));
     let was_up = is_up();
+    if let Some(problem) = missing_sbd(node, of, &device) {
+        return Err(format!("{path}: {problem}"));
+    }
+    let needs_unfencing = device.needs_unfencing().await;
+    let options = device.check_options().await;
     match device.power().await {
+        Ok(Power::Off) if was_up && needs_unfencing => Err(format!(
+            "{path}: {of} is not registered with its storage; it needs this file too, to unfence itself"
+        )),
         Ok(Power::Off) if was_up && is_up() => {
             node.leading.fences.known().misplaced.insert(path.clone());
             Err(format!(
@@ -122,8 +135,20 @@ pub(crate) async fn ask(node: &Node, of: &NodeName, path: &AbsolutePath) -> Resu
             if power == Power::On {
                 node.leading.fences.known().misplaced.remove(path);
             }
-            Ok(device)
+            options.map(|()| device).map_err(|error| format!("{path}: {error}"))
         }
-        Err(error) => Err(error.to_string()),
+        // A misspelt option is the likelier cause.
+        Err(error) => Err(format!("{path}: {}", options.err().unwrap_or(error))),
     }
+}
+
+/// The reason for which `fence_sbd` cannot be used: it reports success although nobody reads its message.
+pub(super) fn missing_sbd(node: &Node, target: &NodeName, device: &Device) -> Option<String> {
+    let runs_sbd = node.state().node_named(target).is_some_and(|(_, record)| record.means.sbd);
+    (device.needs_sbd() && !runs_sbd).then(|| {
+        format!(
+            "fence_sbd works only while sbd runs on {target}; start sbd there, with `-p {}`",
+            super::target::SBD_PID_FILE
+        )
+    })
 }

@@ -1,0 +1,62 @@
+//! Handing the leadership to another node, and with it the only vote of two nodes.
+
+use crate::node::{Node, TheEngine};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Between two looks at the leader.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// How long the other one of two nodes may take to catch up and get a vote.
+const SHARE: Duration = Duration::from_secs(5);
+
+impl Node {
+    /// Hands the leadership to another node that is there. Returns whether it was handed over.
+    pub async fn hand_over(&self, reason: &str) -> bool {
+        let _voters_stay = self.changing_members.lock().await;
+        self.hand_over_while_locked(reason).await
+    }
+
+    /// Shares the only vote with the other one of two nodes, unless that is down or stopping too. The next leader makes
+    /// itself the only voter again.
+    async fn share_only_vote(&self, engine: &TheEngine) {
+        let others = self.others();
+        let [partner] = others.as_slice() else { return };
+        let until = Instant::now() + SHARE;
+        while Instant::now() < until && self.is_up(partner.id) && !self.leading.is_leaving(partner.id) {
+            let standing = engine.standing();
+            if standing.voters.len() == 1 {
+                engine.share_vote(SHARE).await;
+            } else if !standing.changing {
+                return;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// As [`Self::hand_over`], for a caller that holds `changing_members`.
+    pub(crate) async fn hand_over_while_locked(&self, reason: &str) -> bool {
+        let Some(engine) = self.engine() else { return false };
+        self.share_only_vote(&engine).await;
+        for id in engine.standing().voters {
+            // A witness would only hand over itself.
+            if Some(id) == self.id() || !self.is_up(id) || self.book.is_witness(id) {
+                continue;
+            }
+            if engine.transfer_leadership(id).await.is_ok() {
+                if let Some(to) = self.book.member(id) {
+                    let (from, to) = (self.name().clone(), to.name);
+                    self.log.raise(events::LeadershipTransferred { from, to, reason: reason.to_owned() });
+                }
+                let until = Instant::now() + self.timers().leader_wait;
+                while Instant::now() < until {
+                    if engine.leader().is_some_and(|leader| Some(leader) != self.id()) {
+                        return true;
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
+        }
+        false
+    }
+}

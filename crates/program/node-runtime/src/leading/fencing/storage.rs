@@ -1,0 +1,78 @@
+//! Fencing by a device that only cuts a node off from its disks (`fence_scsi`, `fence_mpath`, a fabric switch).
+//!
+//! The node runs on, so the order matters:
+//!
+//! 1. Its ownerships are revoked, and its lease and its gates have ended.
+//! 2. The device says "on". A node unfences itself only after it has seen "off" under a valid lease (`target`), so no late
+//!    `on` of it can still be under way. A wrong key says "off", too.
+//! 3. The device cuts it off, and confirms that.
+//! 4. Exactly the ownerships of step 1 are released: the node may be back, and have new ones.
+
+use super::{LOOK, SILENT, STORAGE_ONLY};
+use crate::leading::lease::bound;
+use crate::node::Node;
+use fencing::{Device, Power};
+use lease::Wait;
+use lease::bound::Protection;
+use membership::timers::Timers;
+use model::desired::Exclusive;
+use model::stored::{Actor, ClusterState, Command, CopyRecord};
+use model::{AbsolutePath, Generation, GroupName, NodeId, NodeName};
+use planner::Takeover;
+use tokio::time::Instant;
+
+/// The device in this file, if it fences storage.
+pub(super) async fn storage_device(path: &AbsolutePath) -> Option<Device> {
+    let device = Device::read(path.as_path()).ok()?;
+    device.needs_unfencing().await.then_some(device)
+}
+
+/// Cuts a lost node off from its storage, and frees its groups.
+pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &Device) -> Result<(), String> {
+    let copies = expired_copies(node, id).await?;
+    if device.power().await.map_err(|error| error.to_string())? == Power::Off {
+        return Err(
+            "the node is not registered with its storage, so removing its key would prove nothing".to_owned()
+        );
+    }
+    device.switch_off().await.map_err(|error| error.to_string())?;
+    node.log.raise(events::StorageFenced { node: name.clone(), agent: device.agent().to_owned() });
+    let released = node.write(Actor::Node(node.name().clone()), Command::Release { node: id, copies }).await;
+    released.map(drop).map_err(|problem| problem.to_string())
+}
+
+/// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
+async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Generation)>, String> {
+    let until = Instant::now() + SILENT + node.timers().lease * 3;
+    while !node.is_up(id) && Instant::now() < until {
+        let state = node.state();
+        let (mut copies, mut have_expired) = (Vec::new(), true);
+        for (group, record) in &state.groups {
+            let Some(copy) = record.copies.get(&id) else { continue };
+            let wait = gate_wait(&state, group, id, copy)?;
+            have_expired &= node.leading.leases.takeover_after(node, group, id, wait) == Takeover::Now;
+            copies.push((group.clone(), copy.generation));
+        }
+        if have_expired {
+            return Ok(copies);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    Err(format!("the node still has its groups, and {STORAGE_ONLY}"))
+}
+
+/// The wait until the lease and the gates of a copy have ended.
+fn gate_wait(state: &ClusterState, group: &GroupName, id: NodeId, copy: &CopyRecord) -> Result<Wait, String> {
+    let profile = state.longest_profile.unwrap_or(state.spec.profile);
+    let mut wait = Wait::For(Timers::for_profile(profile).lease * 2);
+    for (need, resource) in copy.needs.iter().zip(bound(state, profile, group, id, copy).resources) {
+        match resource.protection {
+            Protection::Gate | Protection::Timeouts => wait = wait.max(resource.wait),
+            _ if need.exclusive == Exclusive::Gate => {
+                return Err(format!("no gate closes {group}/{}, and {STORAGE_ONLY}", need.resource));
+            }
+            _ => {}
+        }
+    }
+    Ok(wait)
+}

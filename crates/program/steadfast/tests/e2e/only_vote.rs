@@ -1,0 +1,67 @@
+//! Two nodes without a third vote: one of them votes, and hands its vote over before it stops.
+
+use super::witness::{FILE, boot, online_on};
+use crate::e2e::cluster::Node;
+
+fn wait_for_only_voter(asked: Node<'_>, voter: Node<'_>) {
+    asked.until("one node votes", |status| {
+        status.quorum.has && status.nodes.iter().all(|node| node.voter == (node.name == voter.name()))
+    });
+}
+
+#[test]
+fn each_node_is_rebooted_in_turn_and_the_other_goes_on() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    n1.apply(FILE).ok();
+    for (voter, other) in [(n1, n2), (n2, n1)] {
+        wait_for_only_voter(other, voter);
+        let warning = format!("If {} is lost, {} stops too.", voter.name(), other.name());
+        assert!(other.ok("status").contains(&warning));
+        voter.stop();
+        voter.host().kill().unwrap();
+        wait_for_only_voter(other, other);
+        online_on(other, other);
+        boot(voter);
+        cluster.settled(&[n1, n2]);
+    }
+    n2.ok("node evict n1");
+    online_on(n2, n2);
+}
+
+#[test]
+fn the_loss_of_the_node_without_a_vote_is_foretold_and_survived() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    n1.apply(FILE).ok();
+    n1.ok("group move web --to n2");
+    let checked = n1.run("check --json").exited(3).stdout;
+    assert!(checked.contains("node:n1=down") && !checked.contains("node:n2=down"), "{checked}");
+    n2.host().kill().unwrap();
+    online_on(n1, n1);
+}
+
+#[test]
+fn after_a_power_cut_the_node_without_a_vote_waits_and_names_the_voter() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    n1.apply(FILE).ok();
+    for node in [n1, n2] {
+        node.host().kill().unwrap();
+    }
+    boot(n2);
+    let status =
+        n2.until("it waits", |it| it.standing.text.contains("waits for n1, which has the only vote"));
+    assert!(status.standing.next.unwrap().contains("quorum force --lost n1"));
+    boot(n1);
+    cluster.settled(&[n1, n2]);
+    assert_eq!(n2.ok("export"), FILE);
+
+    // Both stop at once, and neither waits for the other for ever.
+    n2.daemon().terminate().unwrap();
+    n1.stop();
+    n2.daemon().wait(crate::e2e::cluster::PATIENCE).unwrap();
+    n1.start();
+    n2.start();
+    cluster.settled(&[n1, n2]);
+}
