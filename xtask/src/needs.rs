@@ -16,9 +16,12 @@ const MARK: &str = "// needs-packages: ";
 /// For hosts made of network namespaces.
 const HOSTS: [&str; 2] = ["iproute2", "nftables"];
 
-/// Benchmarks that compare with other programs. Only a benchmark that is asked for by name has them installed.
-const PEERS: [(&str, &[&str]); 2] =
-    [("pacemaker-components", &["corosync", "pacemaker", "pacemaker-cli-utils"]), ("verify", &["aide"])];
+/// Benchmarks that need other programs. Only a benchmark that is asked for by name has them installed.
+const PEERS: [(&str, &[&str]); 3] = [
+    ("console", &["chromium", "python3"]),
+    ("pacemaker-components", &["corosync", "pacemaker", "pacemaker-cli-utils"]),
+    ("verify", &["aide"]),
+];
 
 /// Packages for `demo ARGS`. The demo makes hosts only for root; others get daemons on loopback addresses.
 pub(crate) fn of_demo(args: &[&str]) -> Wanted {

@@ -41,6 +41,8 @@ pub(crate) fn run(args: &[&str]) -> Result<(), Failure> {
     let object_store = args.is_empty().then(object_store).flatten();
     let mut variables = vec![(SKIPPED_LOG, skipped.as_os_str())];
     variables.extend(object_store.as_ref().map(|program| (S3_SERVER, program.as_os_str())));
+    let axe = args.is_empty().then(accessibility_checker).flatten();
+    variables.extend(axe.as_ref().map(|script| ("STEADFAST_AXE", script.as_os_str())));
     let tested = cargo::run_with(&all, &variables);
     print!("{}", fs::read_to_string(&skipped).unwrap_or_default());
     tested
@@ -59,6 +61,18 @@ fn object_store() -> Option<PathBuf> {
         Command::new("micromamba").args(create).arg(&prefix).status().ok()?;
     }
     program.is_file().then_some(program)
+}
+
+/// The script of axe-core, installed below `target` where there is `npm`.
+fn accessibility_checker() -> Option<PathBuf> {
+    let prefix = target_dir().join("axe");
+    let script = prefix.join("node_modules/axe-core/axe.min.js");
+    if !script.is_file() {
+        let install =
+            ["install", "--silent", "--ignore-scripts", "--no-audit", "axe-core@4.11.0", "--prefix"];
+        Command::new("npm").args(install).arg(&prefix).status().ok()?;
+    }
+    script.is_file().then_some(script)
 }
 
 /// Runs the whole life of OCF agents, those with one of these words in their names or all. What is not installed is

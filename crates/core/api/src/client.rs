@@ -27,6 +27,7 @@ mod stream;
 mod tls;
 
 pub use error::{Attempt, Cause, ClientError};
+pub use query::with_query;
 pub use stream::EventStream;
 pub use tls::{Auth, InvalidCredential};
 
@@ -42,13 +43,20 @@ pub const SERVER_NAME: &str = "node.steadfast.internal";
 #[derive(Debug, Clone)]
 pub struct Client {
     way: Way,
+    if_revision: Option<u64>,
 }
 
 impl Client {
     /// Asks the daemon of this machine.
     #[must_use]
     pub fn unix(socket: impl Into<PathBuf>) -> Self {
-        Self { way: Way::Socket(socket.into()) }
+        Self { way: Way::Socket(socket.into()), if_revision: None }
+    }
+
+    /// Its changes are refused if somebody has asked for another one since this revision.
+    #[must_use]
+    pub fn if_revision(self, if_revision: Option<u64>) -> Self {
+        Self { if_revision, ..self }
     }
 
     /// Asks the first of `addresses` that answers. `ca_pem` is the cluster's authority.
@@ -64,6 +72,6 @@ impl Client {
             Auth::Token(token) => Some(token),
             Auth::Certificate { .. } => None,
         };
-        Ok(Self { way: Way::Network { addresses, tls: config.into(), token } })
+        Ok(Self { way: Way::Network { addresses, tls: config.into(), token }, if_revision: None })
     }
 }

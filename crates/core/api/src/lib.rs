@@ -14,8 +14,17 @@
 pub mod client;
 pub mod paths;
 pub mod types;
+pub mod verb;
 
 pub use types::*;
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
+
+/// The word that JSON has for a variant of an enumeration.
+pub fn word<T: serde::Serialize>(value: T) -> String {
+    match serde_json::to_value(value) {
+        Ok(serde_json::Value::String(word)) => word,
+        _ => "unknown".to_owned(),
+    }
+}

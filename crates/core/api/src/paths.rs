@@ -70,3 +70,17 @@ pub const BUNDLES: &str = "/v1/bundles";
 pub const BUNDLES_INSTALL: &str = "/v1/bundles/install";
 /// GET: the OpenAPI document.
 pub const OPENAPI: &str = "/v1/openapi.json";
+/// GET: the effect that a change would have.
+pub const PREVIEW: &str = "/v1/preview";
+/// GET: the verdict of every node for every group.
+pub const VERDICTS: &str = "/v1/verdicts";
+/// GET: the single failures that would leave a group down.
+pub const CHECK: &str = "/v1/check";
+/// GET: the known failures that match.
+pub const DOCTOR: &str = "/v1/doctor";
+/// GET: a server-sent event whenever the status has changed.
+pub const CHANGES: &str = "/v1/changes";
+/// GET: the sessions of browsers. DELETE: ends all.
+pub const SESSIONS: &str = "/v1/sessions";
+/// GET: metrics for Prometheus.
+pub const METRICS: &str = "/metrics";

@@ -6,15 +6,17 @@ mod bundles;
 mod components;
 mod events;
 mod plan;
+mod preview;
 mod problem;
 mod resource_types;
 mod rollouts;
 mod status;
 mod verbs;
+mod verdicts;
 
 pub use admin::{
     Changed, ConsoleLink, CredentialForm, CredentialMade, CredentialRequest, CredentialShown, InitAnswer,
-    InitRequest, JoinCommand, JoinDone, TokenMade, TokenRequest, TokenShown, Upgraded,
+    InitRequest, JoinCommand, JoinDone, SessionShown, TokenMade, TokenRequest, TokenShown, Upgraded,
 };
 pub use apply::{ApplyAnswer, ApplyRequest, Diagnostic, ExpectedTakeover, Export};
 pub use bundles::{BundleInstall, BundleOffered};
@@ -26,6 +28,7 @@ pub use components::{
 };
 pub use events::{EventQuery, Events, Silent};
 pub use plan::{PlanInputs, PlanInputsQuery, PlanMade, PlanQuery, PlansMade, PlansQuery};
+pub use preview::{Destination, GroupEffect, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
 pub use resource_types::{ParameterShown, TypeOnNode, TypeQuery, TypeShown, Types};
 pub use rollouts::{RolloutNode, RolloutRequest, RolloutShown, RolloutStarted};
@@ -36,3 +39,4 @@ pub use status::{
 pub use verbs::{
     MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, ThirdVoteRequest, ThirdVoteShown,
 };
+pub use verdicts::{GroupOutlook, ResourceWait, WaitTerm};

@@ -23,6 +23,7 @@ mod agents;
 mod check;
 mod diagnostic;
 mod diff;
+pub mod edit;
 mod findings;
 mod invisible;
 mod nearest;

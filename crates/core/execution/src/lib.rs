@@ -29,3 +29,4 @@ pub mod runner;
 pub use executor::{Dispatch, Executor, Key};
 pub use order::{CopyReport, FailureSeen, Order, Report, Reports, ResourceReport, Sequel};
 pub use runner::{Clock, Effect, Feeding, Runner, Target};
+pub use runner::{OFFLINE_WITHIN, ONLINE_WITHIN};

@@ -143,10 +143,10 @@ pub enum Effect {
 
 /// How long a resource may take to come online, if the file does not say: Windows' pending time-out, which
 /// administrators know.
-const ONLINE_WITHIN: Duration = Duration::from_secs(180);
+pub const ONLINE_WITHIN: Duration = Duration::from_secs(180);
 
 /// And to go offline. Shorter, because all others wait for it: after it, it is ended at any price.
-const OFFLINE_WITHIN: Duration = Duration::from_secs(60);
+pub const OFFLINE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Ending something at any price is a signal, and some looks at whether it worked.
 const TERMINATE_WITHIN: Duration = Duration::from_secs(20);

@@ -68,6 +68,15 @@ pub struct ClusterSpec {
 }
 
 impl ClusterSpec {
+    /// Removes everything that may hold a password: all parameters of resources but those that decide placement.
+    pub fn remove_secrets(&mut self) {
+        const KEPT: [&str; 9] =
+            ["address", "ip", "ipv6addr", "device", "directory", "mount_point", "fstype", "listen", "port"];
+        for resource in self.groups.iter_mut().flat_map(|group| &mut group.resources) {
+            resource.parameters.retain(|name, _| KEPT.contains(&name.as_str()));
+        }
+    }
+
     /// The group of this name.
     #[must_use]
     pub fn group(&self, name: &GroupName) -> Option<&GroupSpec> {

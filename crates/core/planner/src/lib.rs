@@ -31,6 +31,7 @@ mod placement;
 mod plan;
 mod problem;
 mod report;
+pub mod resilience;
 mod sequence;
 pub mod verdicts;
 mod view;

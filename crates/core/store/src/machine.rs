@@ -90,33 +90,38 @@ pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Dra
         return (outcome.clone(), Vec::new());
     }
     let version = state.version();
-    let (outcome, notices) = match decide(state, proposal) {
-        Ok(accepted) => {
-            members::keep_version(state, version);
-            if accepted.changed {
-                state.revision = state.revision.next();
-                if accepted.owned {
-                    state.owned_as_of = state.revision;
+    let (outcome, notices) =
+        match decide(state, Asked { at: proposal.at, actor: &proposal.actor }, &proposal.command) {
+            Ok(accepted) => {
+                members::keep_version(state, version);
+                if accepted.changed {
+                    state.revision = state.revision.next();
+                    if accepted.owned {
+                        state.owned_as_of = state.revision;
+                    }
+                    if !matches!(proposal.actor, Actor::Node(_)) {
+                        state.requested = state.revision;
+                    }
                 }
-                if !matches!(proposal.actor, Actor::Node(_)) {
-                    state.requested = state.revision;
-                }
+                (Outcome::Done { revision: state.revision, node: accepted.node }, accepted.notices)
             }
-            (Outcome::Done { revision: state.revision, node: accepted.node }, accepted.notices)
-        }
-        Err(rejection) => (Outcome::Refused(rejection), Vec::new()),
-    };
+            Err(rejection) => (Outcome::Refused(rejection), Vec::new()),
+        };
     recent::remember(state, proposal.request, outcome.clone());
     (outcome, notices)
 }
 
-fn decide(state: &mut ClusterState, proposal: &Proposal) -> Verdict {
-    let asked = Asked { at: proposal.at, actor: &proposal.actor };
-    if let Command::Form { cluster, node } = &proposal.command {
+fn decide(state: &mut ClusterState, asked: Asked, command: &Command) -> Verdict {
+    if let Command::Form { cluster, node } = command {
         return form::form(state, &asked, cluster, node);
     }
     let cluster = state.cluster.as_ref().ok_or(Rejection::NotFormed)?.name.clone();
-    match &proposal.command {
+    match command {
+        Command::IfUnchanged { revision, command } => match state.unchanged_since(*revision) {
+            true => decide(state, asked, command),
+            false => Err(Rejection::RevisionMoved { expected: *revision, current: state.revision }),
+        },
+        Command::EndSessions {} => Ok(credentials::end_sessions(state, &asked)),
         // Decided above.
         Command::Form { .. } => Err(Rejection::AlreadyFormed),
         Command::Configure { cluster: given, spec, text, if_revision } => configure::configure(

@@ -2,8 +2,8 @@
 
 use crate::commands::{
     apply, baseline, bundle, check, cluster, completion, component, credential, demo, doctor, events,
-    explain, group, guard, init, join, maintenance, man, node, plan, quorum, repair, resource, rollout,
-    status, token, types,
+    explain, group, guard, init, join, maintenance, man, node, plan, preview, quorum, repair, resource,
+    rollout, session, status, token, types,
 };
 use crate::exit::Exit;
 use crate::settings::Global;
@@ -85,6 +85,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Guard(guard::Command),
     Plan(plan::Args),
+    Preview(preview::Args),
     Check(check::Args),
     Events(events::Args),
     Explain(explain::Args),
@@ -92,6 +93,9 @@ pub(crate) enum Command {
     /// Make, list and revoke credentials for use from elsewhere
     #[command(subcommand)]
     Credential(credential::Command),
+    /// List and end the sessions of the web console
+    #[command(subcommand)]
+    Session(session::Command),
     Completion(completion::Args),
     Man(man::Args),
     Demo(demo::DemoArgs),

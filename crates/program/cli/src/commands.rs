@@ -23,11 +23,13 @@ pub(crate) mod maintenance;
 pub(crate) mod man;
 pub(crate) mod node;
 pub(crate) mod plan;
+pub(crate) mod preview;
 pub(crate) mod quorum;
 pub(crate) mod repair;
 pub(crate) mod resource;
 pub(crate) mod rollout;
 pub(crate) mod run;
+pub(crate) mod session;
 pub(crate) mod status;
 pub(crate) mod token;
 pub(crate) mod types;
@@ -59,6 +61,8 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         Command::Type(command) => types::run(command, context).await,
         Command::Events(args) => events::run(args, context).await,
         Command::Plan(args) => plan::run(&args, context).await,
+        Command::Preview(args) => preview::run(args, context).await,
+        Command::Session(command) => session::run(command, context).await,
         Command::Check(args) => check::run(&args, context).await,
         Command::Doctor(args) => doctor::run(args, context).await,
         Command::Explain(args) => explain::run(&args, context).await,

@@ -48,7 +48,12 @@ impl<'a> Context<'a> {
 
     /// A client for the node that the settings name.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        target(self.global, &settings::from_process)?.client()
+        Ok(target(self.global, &settings::from_process)?.client()?.if_revision(self.if_revision()))
+    }
+
+    /// The value of `--if-revision`.
+    pub(crate) fn if_revision(&self) -> Option<u64> {
+        self.global.if_revision
     }
 }
 

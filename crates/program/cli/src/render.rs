@@ -32,12 +32,7 @@ fn state(word: &str) -> String {
 }
 
 /// An enum of the API by its name in JSON.
-pub(crate) fn word<T: serde::Serialize>(value: T) -> String {
-    match serde_json::to_value(value) {
-        Ok(serde_json::Value::String(word)) => word,
-        _ => "unknown".to_owned(),
-    }
-}
+pub(crate) use api::word;
 
 /// `12 s ago`, or `now` within a second: heartbeats come several times in one.
 fn ago(ms: u64) -> String {

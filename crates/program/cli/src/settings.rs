@@ -72,6 +72,14 @@ pub(crate) const CLIENT_KEY: Setting = Setting {
     meaning: "The private key of the client certificate in PEM",
 };
 /// See [`Setting::meaning`].
+#[cfg(test)]
+pub(crate) const IF_REVISION: Setting = Setting {
+    option: "--if-revision REVISION",
+    variable: "",
+    default: "none",
+    meaning: "Make a change only if nobody asked for another one since this revision",
+};
+/// See [`Setting::meaning`].
 pub(crate) const COLOR: Setting = Setting {
     option: "--color WHEN",
     variable: "NO_COLOR",
@@ -97,8 +105,19 @@ pub(crate) const LOG: Setting = Setting {
 
 /// All of them, in the order of the reference.
 #[cfg(test)]
-pub(crate) const ALL: [&Setting; 10] =
-    [&CONFIG, &SOCKET, &SERVER, &CA, &API_TOKEN_FILE, &CLIENT_CERT, &CLIENT_KEY, &COLOR, &COLUMNS, &LOG];
+pub(crate) const ALL: [&Setting; 11] = [
+    &CONFIG,
+    &SOCKET,
+    &SERVER,
+    &CA,
+    &API_TOKEN_FILE,
+    &CLIENT_CERT,
+    &CLIENT_KEY,
+    &IF_REVISION,
+    &COLOR,
+    &COLUMNS,
+    &LOG,
+];
 
 /// The local socket where no file names another.
 pub(crate) const SOCKET_DEFAULT: &str = "/run/steadfast/steadfast.sock";
@@ -139,6 +158,9 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto", hide_possible_values = true,
           help = COLOR.meaning, long_help = long(&COLOR))]
     pub(crate) color: Color,
+    /// Make a change only if nobody asked for another one since this revision
+    #[arg(long, global = true, value_name = "REVISION")]
+    pub(crate) if_revision: Option<u64>,
 }
 
 fn long(setting: &Setting) -> String {

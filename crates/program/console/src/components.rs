@@ -1,36 +1,46 @@
-//! Components: what differs from the baseline on which node, and the rollout that puts it right.
+//! Components: what differs from the baseline on which node, since when, and by whose doing.
 
-use crate::frame::{Frame, Section, notice};
+use crate::Snapshot;
+use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
-use crate::verb::link;
-use crate::words::list;
-use api::{Components, FindingShown, NodeComponents, RolloutShown};
+use crate::node::{degree_state, resource_path};
+use crate::words::{date_and_time, list, prose};
+use api::verb::Verb;
+use api::{Components, FindingShown, NodeComponents, NodeShown, NotReady};
 use maud::{Markup, html};
+use model::stored::EventRecord;
 
-/// Differences of a node that are shown; the command line has all.
-const FINDINGS_MAX: usize = 30;
+/// Rows of one table; the command line has all.
+const ROWS_MAX: usize = 30;
 
 /// Differences with which a node still takes groups over, after the others.
 const HARMLESS: [&str; 4] = ["newer", "permission-changed", "out-of-order", "installing"];
 
 /// The page.
 #[must_use]
-pub fn page(frame: &Frame, found: &Components, rollout: Option<&RolloutShown>) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Markup {
+    let findings = || found.nodes.iter().flat_map(|node| &node.findings);
+    let needs_attention =
+        |node: &&NodeComponents| node.differ > 0 || !node.stale.is_empty() || !node.troubles.is_empty();
     let main = html! {
         h1 { (headline(found)) }
-        p .lead {
-            @match found.baseline {
-                Some(baseline) => { "Compared with baseline " (baseline) ", the files that were validated last." }
-                None => { "When everything works, make the present files the baseline. Steadfast then notices whatever \
-                           replaces one of them." }
+        @if let Some(baseline) = found.baseline {
+            p .lead { "Compared with baseline " (baseline) ", the files that were validated last." }
+            p .verbs {
+                @if findings().next().is_some() { (frame.button(Verb::Repair, "", "Repair all nodes")) }
+                @if findings().any(|it| it.class == "newer") { (frame.button(Verb::Raise, "", "Raise the baseline")) }
+                @if baseline > 1 { (frame.button(Verb::Rollback, "", "Roll back")) }
+                a href="/console/rollout" { "Latest rollout" }
             }
+        } @else {
+            p .lead { "When everything works, make the present files the baseline. Steadfast then notices any change of them." }
+            p .verbs { (frame.button(Verb::Capture, "", "Capture a baseline")) code { "steadfast baseline capture" } }
         }
-        @if found.baseline.is_none() { section .card { pre { "steadfast baseline capture" } } }
         @for silent in &found.silent {
             (notice(Mark::Warning, &format!("{} did not answer", silent.node), "Its components are not known.", &html! {}))
         }
-        @if let Some(rollout) = rollout { (rollout_card(rollout)) }
-        @if found.baseline.is_some() { @for node in &found.nodes { (node_card(node)) } }
+        @for node in found.nodes.iter().filter(needs_attention) { (node_card(frame, snapshot, node)) }
+        (card("Readiness of each node for each resource", &readiness(snapshot)))
     };
     frame.page(Some(Section::Components), "Components", &main)
 }
@@ -47,63 +57,67 @@ fn headline(found: &Components) -> String {
     }
 }
 
-fn node_card(node: &NodeComponents) -> Markup {
-    let surplus = (node.differ as usize).saturating_sub(node.findings.len().min(FINDINGS_MAX));
-    html! {
-        section .card {
-            h2 { a .name href={ "/console/node/" (node.node) } { (node.node) } }
-            @if node.maintenance { p { "It has joined, and runs nothing until its components are the same." } }
-            @if node.differ == 0 {
-                p { span .good { span .state { (Mark::Good.shape()) "Nothing differs." } } }
-            } @else {
-                ul .plain { @for finding in node.findings.iter().take(FINDINGS_MAX) { (difference(finding)) } }
-                @if surplus > 0 { p .quiet { "and " (surplus) " more: " code { "steadfast component diff " (node.node) } } }
-                p .verbs { (link("repair", &node.node, None, "Repair…")) }
-            }
-            @for (resource, files) in &node.stale {
-                p .quiet { (resource) " still runs with files that were replaced: " (files.join(", ")) }
-            }
-            @for trouble in &node.troubles { p .quiet { (trouble) } }
+fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Markup {
+    let surplus = (node.differ as usize).saturating_sub(node.findings.len().min(ROWS_MAX));
+    let rows =
+        node.findings.iter().take(ROWS_MAX).map(|finding| finding_row(frame, snapshot, &node.node, finding));
+    let content = html! {
+        @if node.maintenance { p { "It has joined, and runs nothing until its components are the same." } }
+        @for (resource, files) in &node.stale { p { (resource) " still runs with files that were replaced: " (files.join(", ")) } }
+        @for trouble in &node.troubles { p { (prose(trouble)) } }
+        @if node.differ > 0 {
+            (table(&["File", "Difference", "Since", ""], rows))
+            @if surplus > 0 { p .quiet { "and " (surplus) " more: " code { "steadfast component diff " (node.node) } } }
+            p .actions { (frame.button(Verb::Repair, &node.node, &format!("Repair {}", node.node))) }
         }
-    }
+    };
+    card(&format!("On {}", node.node), &content)
 }
 
-fn difference(finding: &FindingShown) -> Markup {
+fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &FindingShown) -> Vec<Markup> {
     let mark = if HARMLESS.contains(&finding.class.as_str()) { Mark::Warning } else { Mark::Bad };
-    // The path and the class stand in front of it already.
-    let known = format!("{} is {}: ", finding.what, finding.class);
-    let reason = finding.text.strip_prefix(&known).unwrap_or(&finding.text);
-    html! {
-        li class=(mark.class()) {
-            span .state { (mark.shape()) (finding.what) " " span .tag { (finding.class) } }
-            span .quiet { (reason) }
-        }
-    }
+    // The path and the class stand beside it already.
+    let reason = finding
+        .text
+        .strip_prefix(&format!("{} is {}: ", finding.what, finding.class))
+        .unwrap_or(&finding.text);
+    let is_about_it = |it: &&EventRecord| {
+        it.node.as_str() == node && it.fields.get("path").is_some_and(|path| *path == *finding.what)
+    };
+    let since = html! { @if let Some(event) = snapshot.events.iter().rfind(is_about_it) {
+        (date_and_time(&event.time.to_string()))
+        @if let Some(process) = event.fields.get("process").and_then(|it| it.as_str()) { span .quiet { "by " (process) } }
+    } };
+    vec![
+        html! { code { (finding.what) } },
+        html! { (mark.state(&finding.class)) span .quiet { (prose(reason)) } },
+        since,
+        html! { @if finding.what.starts_with('/') { (frame.button(Verb::Waive, &finding.what, "Waive")) } },
+    ]
 }
 
-fn rollout_card(rollout: &RolloutShown) -> Markup {
+fn obstacle<'n>(node: &'n NodeShown, path: &str, kind: &str) -> Option<&'n NotReady> {
+    node.not_ready
+        .iter()
+        .chain(&node.lowered)
+        .find(|it| it.kind == kind && [path, kind].contains(&&*resource_path(it)))
+}
+
+fn readiness(snapshot: &Snapshot) -> Markup {
+    let (nodes, groups) = (&snapshot.status.nodes, &snapshot.status.groups);
+    let all = groups
+        .iter()
+        .flat_map(|group| group.resources.iter().map(|it| (format!("{}/{}", group.name, it.name), &it.kind)));
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_cached_key(|(path, kind)| nodes.iter().all(|node| obstacle(node, path, kind).is_none()));
+    let rows = all.iter().take(ROWS_MAX).map(|(path, kind)| {
+        let cell = |node| obstacle(node, path, kind).map_or_else(|| Mark::Good.state("ready"), degree_state);
+        [html! { (path) }].into_iter().chain(nodes.iter().map(cell)).collect()
+    });
+    let headings: Vec<&str> =
+        ["Resource"].into_iter().chain(nodes.iter().map(|node| node.name.as_str())).collect();
     html! {
-        section .card {
-            h2 { "Rollout " (rollout.id) ": " (rollout.purpose) ", " (rollout.state) }
-            @if let Some(reason) = &rollout.reason { p { (reason) } }
-            @if let Some(at) = &rollout.at { p { (at) } }
-            ul .plain {
-                @for node in &rollout.nodes {
-                    @let mark = match node.state.as_str() {
-                        "done" => Mark::Good,
-                        "failed" => Mark::Bad,
-                        "waiting" => Mark::Ready,
-                        _ => Mark::Next,
-                    };
-                    li class=(mark.class()) { span .state { (mark.shape()) (node.name) ": " (node.state) } }
-                }
-            }
-            @for remark in &rollout.remarks { p { (remark) } }
-            @match rollout.state.as_str() {
-                "running" => { p .quiet { "To stop after the present node: " code { "steadfast rollout pause" } } }
-                "paused" => { p .quiet { "To go on: " code { "steadfast rollout resume" } } }
-                _ => {}
-            }
-        }
+        @if all.len() > ROWS_MAX { p .quiet { (ROWS_MAX) " of " (all.len()) ", those with an obstacle first" } }
+        (table(&headings, rows))
     }
 }

@@ -1,31 +1,57 @@
 //! What happened, and the cause and remedy of each event.
 
-use crate::frame::{Frame, Section};
+use crate::Snapshot;
+use crate::frame::{Frame, Section, card};
 use crate::marks::Mark;
-use crate::overview::event_time;
+use crate::words::{address, date_and_time, prose, time_of_day};
+use api::{EventQuery, Events, PlanMade};
 use events::Entry;
 use maud::{Markup, html};
 use model::stored::EventRecord;
 
-/// The page of the latest events, newest first. `level` is the lowest that is shown.
+/// Events at the foot of other pages.
+const LATEST: usize = 6;
+
+/// The group that an event is about.
 #[must_use]
-pub fn page(frame: &Frame, events: &[EventRecord], level: &str, silent: &[String]) -> Markup {
+pub fn group_of(event: &EventRecord) -> Option<&str> {
+    let field = |name| event.fields.get(name)?.as_str();
+    let of_resource = || Some(field("resource")?.split_once('/')?.0);
+    field("group").or_else(of_resource).or_else(|| field("what")?.strip_prefix("group "))
+}
+
+/// The page of the events that a query has found.
+#[must_use]
+pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
     let main = html! {
         h1 { "Events" }
         form .search method="get" action="/console/events" {
-            label for="level" { "Show" }
-            select #level name="level" {
-                @for (value, word) in LEVELS {
-                    option value=(value) selected[value == level] { (word) }
-                }
-            }
+            label { "Level " select name="level" {
+                @for (value, word) in LEVELS { option value=(value) selected[query.level.as_deref() == Some(value)] { (word) } }
+            } }
+            label { "Group " input name="group" size="10" value=[&query.group]; }
+            label { "Node " input name="node" size="10" value=[&query.node]; }
             button type="submit" { "Show" }
         }
-        @for node in silent { p .quiet { (node) " did not answer: its own events are missing." } }
-        @if events.is_empty() { p { "Nothing happened in this time." } } @else { (rows(events)) }
+        div { @for silent in &found.silent { p .quiet { (silent.node) " is not heard: its latest events are missing." } } }
+        @if found.events.is_empty() { p { "No event matches." } } @else { (rows(found.events.iter().rev())) }
         p .quiet { "Older ones: " code { "steadfast events --since 7d" } }
     };
     frame.page(Some(Section::Events), "Events", &main)
+}
+
+/// The latest events that are `wanted`, and a link to all of them.
+pub(crate) fn latest(snapshot: &Snapshot, wanted: impl Fn(&&EventRecord) -> bool, all: &str) -> Markup {
+    // Each node reports the loss of another one in the same words.
+    let mut newer = "";
+    let events = snapshot
+        .events
+        .iter()
+        .rev()
+        .filter(wanted)
+        .filter(|it| std::mem::replace(&mut newer, &it.text) != it.text)
+        .take(LATEST);
+    html! { section { h2 { "Lately" } (rows(events)) p { a href=(all) { "All events" } } } }
 }
 
 const LEVELS: [(&str, &str); 4] = [
@@ -35,21 +61,25 @@ const LEVELS: [(&str, &str); 4] = [
     ("critical", "the critical ones"),
 ];
 
-/// Events, one in a row.
-pub(crate) fn rows(events: &[EventRecord]) -> Markup {
+/// Events, one in a row, with the date above the first of each day.
+pub(crate) fn rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Markup {
+    let mut day = String::new();
     html! {
-        ol .events {
-            @for event in events {
-                li {
-                    time title=(event.time) { (event_time(event)) }
-                    @let mark = mark(&event.level);
-                    (mark.shape())
-                    span .unseen { (event.level) ": " }
-                    span { (event.text) " " span .quiet { (event.node) } }
-                    a href={ "/console/events/" (event.id) } { (event.id) }
+        ol .events { @for event in events {
+            @let time = event.time.to_string();
+            @let date = time.get(..10).unwrap_or_default();
+            @if std::mem::replace(&mut day, date.to_owned()) != date { li .day { (date) } }
+            @let about = group_of(event).map_or([("", ""); 2], |group| [("group", group), ("time", &time)]);
+            li id={ "event-" (event.node) "-" (event.seq) } {
+                time datetime=(time) { (time_of_day(&time)) }
+                (mark(&event.level).shape())
+                span {
+                    span .unseen { (event.level) ": " } (prose(&event.text))
+                    @if event.revision.is_none() { " " span .tag { (event.node) } }
                 }
+                a href=(address(&format!("/console/events/{}", event.id), &about)) { (event.id) }
             }
-        }
+        } }
     }
 }
 
@@ -61,20 +91,27 @@ fn mark(level: &str) -> Mark {
     }
 }
 
-/// The page about one kind of event.
+/// The page about one kind of event. `plan` is the one behind an event about a group, with its steps.
 #[must_use]
-pub fn explained(frame: &Frame, entry: &Entry, latest: &[EventRecord]) -> Markup {
+pub fn explained(
+    frame: &Frame,
+    snapshot: &Snapshot,
+    entry: &Entry,
+    plan: Option<&(PlanMade, Vec<String>)>,
+) -> Markup {
     let title = format!("Event {}", entry.id);
     let main = html! {
         h1 { (title) }
         p .lead { (entry.name) ", " (entry.level.as_str()) }
-        section .card {
-            h2 { "Cause" }
-            p { (entry.cause) }
-            h2 { "What to do" }
-            p { (entry.remedy) }
+        (card("Cause", &html! { p { (prose(entry.cause)) } h2 { "Remedy" } p { (prose(entry.remedy)) } }))
+        @if let Some((plan, steps)) = plan {
+            (card("The plan of that moment", &html! {
+                p { "Made by " (plan.node) " at " (date_and_time(&plan.time)) ": " (prose(&plan.cause)) }
+                ol { @for step in steps { li { (prose(step)) } } }
+                pre { "steadfast plan --history" }
+            }))
         }
-        @if !latest.is_empty() { section { h2 { "Lately" } (rows(latest)) } }
+        (latest(snapshot, |event| event.id == entry.id, "/console/events"))
     };
-    frame.page(Some(Section::Events), &title, &main)
+    frame.still_page(Some(Section::Events), &title, &main)
 }

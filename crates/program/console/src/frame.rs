@@ -1,8 +1,11 @@
 //! What all pages have in common: navigation, who speaks, and what is shown when that node is gone.
 
 use crate::marks::Mark;
-use crate::words::time_of_day;
+use crate::words::{address, prose, time_of_day};
+use api::RolloutShown;
+use api::verb::Verb;
 use maud::{DOCTYPE, Markup, html};
+use model::stored::Role;
 
 /// Where a page belongs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +18,10 @@ pub enum Section {
     Events,
     /// Components, and the rollout that puts them right.
     Components,
+    /// The declarative file and its forms.
+    Configuration,
+    /// Credentials, tokens and sessions.
+    Access,
 }
 
 /// The frame of a page.
@@ -28,6 +35,12 @@ pub struct Frame {
     pub as_of: String,
     /// Who is signed in; nobody: only the page to sign in is shown.
     pub user: Option<String>,
+    /// The user's role.
+    pub role: Option<Role>,
+    /// Without a quorum nothing can be changed.
+    pub has_quorum: bool,
+    /// The rollout that is under way.
+    pub rollout: Option<RolloutShown>,
     /// The consoles of the other nodes, by name.
     pub others: Vec<(String, String)>,
     /// Changes with the style sheet and the script, so that browsers may keep them.
@@ -35,9 +48,33 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// A whole page.
-    #[must_use]
-    pub fn page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+    /// Whether the user can use a verb now.
+    pub(crate) fn allows(&self, verb: Verb) -> bool {
+        self.has_quorum && self.role >= Some(verb.entry().role)
+    }
+
+    /// Whether the user can change the file and the credentials now.
+    pub(crate) fn allows_administration(&self) -> bool {
+        self.has_quorum && self.role == Some(Role::Administrator)
+    }
+
+    /// A button that opens the preview of a change; nothing if the user cannot make it.
+    pub(crate) fn button(&self, verb: Verb, subject: &str, label: &str) -> Markup {
+        let target = address("/console/do", &[("verb", &api::word(verb)), ("subject", subject)]);
+        html! { @if self.allows(verb) { a .button href=(target) { (label) "…" } } }
+    }
+
+    /// A page that follows the cluster.
+    pub(crate) fn page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+        self.document(section, title, &html! { main #main data-live { (main) } })
+    }
+
+    /// A page that stays as it was loaded, because its user decides by it.
+    pub(crate) fn still_page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+        self.document(section, title, &html! { main #main { (main) } })
+    }
+
+    fn document(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
         let name = self.cluster.as_deref().unwrap_or("Steadfast");
         html! {
             (DOCTYPE)
@@ -55,22 +92,22 @@ impl Frame {
                     a .skip href="#main" { "Skip to the content" }
                     (self.header(section, name))
                     (self.gone())
-                    main #main { (main) }
+                    (main)
+                    (Mark::symbols())
                 }
             }
         }
     }
 
-    /// The answer where there is nothing of this name.
-    #[must_use]
-    pub fn missing(&self, name: &str) -> Markup {
-        self.problem(&format!("There is no {name}."))
-    }
-
     /// A page that says only why there is no other.
     #[must_use]
-    pub fn problem(&self, text: &str) -> Markup {
-        self.page(None, text, &html! { h1 { (text) } p { a href="/console/" { "Back to the overview" } } })
+    pub fn problem(&self, problem: &api::Problem) -> Markup {
+        let main = html! {
+            h1 { "That did not work." }
+            (refusal(problem))
+            p { a href="/console/" { "Back to the overview" } }
+        };
+        self.still_page(None, "Problem", &main)
     }
 
     fn header(&self, section: Option<Section>, name: &str) -> Markup {
@@ -79,7 +116,10 @@ impl Frame {
             (Section::WhatIf, "/console/what-if", "What if"),
             (Section::Events, "/console/events", "Events"),
             (Section::Components, "/console/components", "Components"),
+            (Section::Configuration, "/console/configuration", "Configuration"),
+            (Section::Access, "/console/access", "Access"),
         ];
+        let entries = entries.into_iter().take(if self.role == Some(Role::Administrator) { 6 } else { 4 });
         html! {
             header {
                 strong { (name) }
@@ -91,14 +131,15 @@ impl Frame {
                     }
                 }
                 span .speaker {
-                    (Mark::Good.shape())
-                    span { "as " (self.node) " sees it, " time { (time_of_day(&self.as_of)) } }
+                    (if self.has_quorum { Mark::Good } else { Mark::Bad }.shape())
+                    span { "as " (self.node) " sees it, " time { (time_of_day(&self.as_of)) } " UTC" }
                 }
                 @if let Some(user) = &self.user {
                     form method="post" action="/console/sign-out" {
                         button .plain type="submit" title={ "signed in as " (user) } { "Sign out" }
                     }
                 }
+                @if let Some(rollout) = &self.rollout { (crate::rollout::progress_line(rollout)) }
             }
         }
     }
@@ -108,8 +149,8 @@ impl Frame {
         html! {
             div #gone role="alert" hidden {
                 p {
-                    strong { (self.node) " does not answer since " time {} "." }
-                    " What you see is from then."
+                    strong { (self.node) " has not answered since " time {} " UTC." }
+                    " This page shows that moment."
                     @if !self.others.is_empty() {
                         " Go on at "
                         @for (index, (name, address)) in self.others.iter().enumerate() {
@@ -130,8 +171,58 @@ pub fn notice(mark: Mark, title: &str, text: &str, action: &Markup) -> Markup {
     html! {
         section class={ "notice " (mark.class()) } {
             (mark.shape())
-            div { strong { (title) } @if !text.is_empty() { p { (text) } } }
+            div { strong { (prose(title)) } @for line in text.lines() { p { (prose(line)) } } }
             div .actions { (action) }
+        }
+    }
+}
+
+/// The reason for which a request was refused, and the next step.
+pub(crate) fn refusal(problem: &api::Problem) -> Markup {
+    let next = problem.next.as_ref().map(|next| format!("Next: `{next}`")).unwrap_or_default();
+    html! { div role="alert" { (notice(Mark::Bad, &problem.message, &next, &html! {})) } }
+}
+
+/// A table whose rows begin with their names. On a narrow screen each row becomes a block. An empty heading is that of
+/// the buttons.
+pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<Markup>>) -> Markup {
+    let rows: Vec<_> = rows.into_iter().collect();
+    html! {
+        @if rows.is_empty() { p .quiet { "None." } } @else {
+            div .scroll { table {
+                thead { tr { @for heading in headings {
+                    th scope="col" { @if heading.is_empty() { span .unseen { "Change" } } @else { (heading) } }
+                } } }
+                tbody { @for row in rows { tr { @for (index, (cell, heading)) in row.iter().zip(headings).enumerate() {
+                    @if index == 0 { th scope="row" { (cell) } }
+                    @else if heading.is_empty() { td .buttons { (cell) } }
+                    @else { td data-label=(heading) { (cell) } }
+                } } } }
+            } }
+        }
+    }
+}
+
+/// A box with a heading.
+pub(crate) fn card(title: &str, content: &Markup) -> Markup {
+    html! { section .card { h2 { (title) } (content) } }
+}
+
+/// A link to the page of a `group` or a `node`.
+pub(crate) fn name_link(kind: &str, name: &str) -> Markup {
+    html! { a .name href={ "/console/" (kind) "/" (name) } { (name) } }
+}
+
+/// The form that filters the groups of a page, if not all are shown.
+pub(crate) fn group_filter(filter: &str, shown: usize, all: usize) -> Markup {
+    html! {
+        @if shown < all || !filter.is_empty() {
+            form .search method="get" role="search" {
+                label for="filter" { "Groups whose name has" }
+                input #filter type="search" name="groups" value=(filter) autocomplete="off";
+                button type="submit" { "Show" }
+                span .quiet { (shown) " of " (all) }
+            }
         }
     }
 }

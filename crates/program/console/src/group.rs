@@ -1,100 +1,97 @@
-//! A group: why it is where it is, what each node is to it, and its resources.
+//! A group: why it is where it is, how long a takeover waits, and its resources.
 
-use crate::frame::{Frame, Section};
+use crate::Snapshot;
+use crate::events::{group_of, latest};
+use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
-use crate::overview::part;
-use crate::verb::link;
-use crate::words::at_most;
-use api::GroupShown;
+use crate::matrix::part_words;
+use crate::words::{address, at_most, prose};
+use api::verb::Verb;
+use api::{GroupOutlook, GroupShown, ResourceShown, ResourceWait};
 use maud::{Markup, html};
-use planner::verdicts::GroupVerdicts;
+use planner::verdicts::NodeVerdict;
 
 /// The page.
 #[must_use]
-pub fn page(frame: &Frame, group: &GroupShown, verdicts: Option<&GroupVerdicts>) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, outlook: &GroupOutlook) -> Markup {
     let name = &group.name;
     let place = group.owner.as_deref().map_or_else(String::new, |owner| format!(" on {owner}"));
+    let verdicts = outlook.nodes.iter().map(|verdict| verdict_row(frame, snapshot, group, verdict));
+    let resources = group.resources.iter().map(|resource| resource_row(frame, snapshot, group, resource));
     let main = html! {
         h1 { (name) " is " (group.state) (place) "." }
-        p .lead { (group.reason) }
+        p .lead { (prose(&group.reason)) }
         p .verbs {
-            (link("move", name, None, "Move…"))
-            @if group.state == "offline" { (link("online", name, None, "Start…")) } @else { (link("offline", name, None, "Stop…")) }
-            (link("maintenance", name, None, "Leave alone…"))
+            (frame.button(Verb::Move, name, "Move"))
+            @if group.state != "online" { (frame.button(Verb::Online, name, "Start")) }
+            @if !snapshot.is_wanted_offline(group) { (frame.button(Verb::Offline, name, "Stop")) }
+            @if snapshot.group_view(group).is_some_and(|it| it.maintenance) {
+                (frame.button(Verb::MaintenanceOff, if snapshot.in_maintenance { "" } else { name }, "End maintenance"))
+            } @else { (frame.button(Verb::MaintenanceOn, name, "Begin maintenance")) }
+            @if frame.allows_administration() { a href=(address("/console/configuration", &[("groups", name)])) { "Configure" } }
         }
-        @if let Some(verdicts) = verdicts {
-            section .card {
-                h2 { "Where it could be" }
-                table {
-                    thead { tr { th scope="col" { "Node" } th scope="col" { "Part" } th scope="col" { "Why" } th { span .unseen { "Change" } } } }
-                    tbody {
-                        @for verdict in &verdicts.nodes {
-                            @let (mark, word) = part(group, verdict);
-                            @let node = verdict.node.as_str();
-                            tr {
-                                th scope="row" { a .name href={ "/console/node/" (node) } { (node) } }
-                                td class=(mark.class()) { span .state { (mark.shape()) (word) } }
-                                td { (verdict.reason) }
-                                td { @if matches!(mark, Mark::Next | Mark::Ready) { (link("move", name, Some(node), "Move here…")) } }
-                            }
-                        }
-                    }
-                }
-            }
-        }
-        (takeover(group))
-        (resources(group))
+        (card("Why here, and why not elsewhere", &table(&["Node", "Part", "Why", ""], verdicts)))
+        @if group.owner.is_some() { (card("If its node is lost", &takeover(group, &outlook.takeover))) }
+        (card("Resources", &table(&["Resource", "Type", "State", ""], resources)))
+        (latest(snapshot, |event| group_of(event) == Some(name), &address("/console/events", &[("group", name)])))
     };
     frame.page(Some(Section::Overview), name, &main)
 }
 
-fn takeover(group: &GroupShown) -> Markup {
+fn verdict_row(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, verdict: &NodeVerdict) -> Vec<Markup> {
+    let ((mark, word), node) = (part_words(snapshot, group, verdict), verdict.node.as_str());
+    let target = address("/console/do", &[("verb", "move"), ("subject", &group.name), ("to", node)]);
+    let may_move = frame.allows(Verb::Move) && matches!(mark, Mark::Next | Mark::Ready);
+    let button = html! { @if may_move { a .button href=(target) { "Move here…" } } };
+    vec![name_link("node", node), mark.state(word), prose(&verdict.reason), button]
+}
+
+fn takeover(group: &GroupShown, waits: &[ResourceWait]) -> Markup {
+    let row = |wait: &ResourceWait| {
+        let sum = html! {
+            (wait.wait_ms.map_or_else(|| "until confirmed".to_owned(), at_most))
+            @for term in &wait.terms { span .quiet { (term.name) ": " @if term.times > 1 { (term.times) " × " } (term.ms) " ms" } }
+        };
+        vec![html! { (wait.resource) }, prose(&wait.protection), sum, prose(&wait.shorter_with.join("; or "))]
+    };
     html! {
-        section .card {
-            h2 { "If its node is lost" }
-            @match group.takeover_bound_ms {
-                Some(0) => { p { "Another node starts it at once." } }
-                Some(ms) => { p { "Another node starts it after " strong { (at_most(ms)) } "." } }
-                None => { p { "Another node starts it once somebody has confirmed that its node is off." } }
+        p { @match (group.takeover_bound_ms, &group.if_lost) {
+            (Some(0), _) => "Another node may start it at once.",
+            (Some(ms), _) => { "Another node may start it after " strong { (at_most(ms)) } ": the longest wait of its resources." }
+            (None, Some(lost)) if lost.fenced => "Another node starts it once its node is fenced.",
+            (None, Some(lost)) => {
+                "It waits for a person: " (prose(&lost.reason)) "."
+                @if let Some(next) = &lost.next { " Then: " code { (next) } }
             }
-            @if let Some(lost) = &group.if_lost {
-                p { (lost.reason) }
-                @if let Some(shorter) = &lost.shorter_with { p { "Sooner with: " (shorter) } }
-            }
-            @if let Some(terms) = &group.takeover { pre { (terms) } }
-        }
+            (None, None) => "No other node takes it over by itself.",
+        } }
+        (table(&["Resource", "Protection", "Wait", "Shorter with"], waits.iter().map(row)))
     }
 }
 
-fn resources(group: &GroupShown) -> Markup {
-    html! {
-        section .card {
-            h2 { "Resources, in the order in which they start" }
-            table {
-                thead { tr { th scope="col" { "Resource" } th scope="col" { "Type" } th scope="col" { "State" } } }
-                tbody {
-                    @for one in &group.resources {
-                        @let mark = state(&one.state);
-                        tr {
-                            th scope="row" { (one.name) }
-                            td { (one.kind) }
-                            td class=(mark.class()) {
-                                span .state { (mark.shape()) (one.state) }
-                                @if let Some(reason) = &one.reason { span .quiet { (reason) } }
-                            }
-                        }
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn state(word: &str) -> Mark {
-    match word {
+fn resource_row(
+    frame: &Frame,
+    snapshot: &Snapshot,
+    group: &GroupShown,
+    resource: &ResourceShown,
+) -> Vec<Markup> {
+    let mark = match resource.state.as_str() {
         "online" => Mark::Good,
         "pending" => Mark::Next,
-        "failed" | "partial" => Mark::Bad,
+        "failed" => Mark::Bad,
         _ => Mark::Ready,
-    }
+    };
+    let path = format!("{}/{}", group.name, resource.name);
+    let failures = snapshot.group_view(group).into_iter().flat_map(|known| &known.failures);
+    let failures = failures.filter(|failure| failure.resource.as_str() == resource.name).count();
+    let state = html! {
+        (mark.state(&resource.state))
+        @if let Some(reason) = &resource.reason { span .quiet { (prose(reason)) } }
+        @if failures > 0 { span .quiet { "recent failures: " (failures) } }
+    };
+    let buttons = html! {
+        @if failures > 0 || mark == Mark::Bad { (frame.button(Verb::Clear, &path, "Clear")) }
+        @if mark == Mark::Good { (frame.button(Verb::Restart, &path, "Restart")) }
+    };
+    vec![html! { (resource.name) }, html! { (resource.kind) }, state, buttons]
 }

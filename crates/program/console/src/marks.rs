@@ -49,8 +49,23 @@ impl Mark {
     /// The shape. A word stands beside it, so readers of the screen pass over it.
     #[must_use]
     pub fn shape(self) -> Markup {
+        html! { svg class={ "mark " (self.class()) } aria-hidden="true" { use href={ "#" (self.class()) } {} } }
+    }
+
+    /// The shape with its word.
+    pub(crate) fn state(self, word: &str) -> Markup {
+        html! { span class={ "state " (self.class()) } { (self.shape()) (word) } }
+    }
+
+    /// The drawings of all shapes, once on each page.
+    pub(crate) fn symbols() -> Markup {
+        let all = [Self::Good, Self::Next, Self::Ready, Self::Warning, Self::Bad, Self::Nothing];
+        html! { svg .unseen aria-hidden="true" { @for mark in all { (mark.symbol()) } } }
+    }
+
+    fn symbol(self) -> Markup {
         html! {
-            svg class={ "mark " (self.class()) } viewBox="0 0 16 16" aria-hidden="true" {
+            symbol id=(self.class()) viewBox="0 0 16 16" {
                 @match self {
                     Self::Good => { circle cx="8" cy="8" r="5" {} }
                     Self::Next => {

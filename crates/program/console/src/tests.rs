@@ -1,13 +1,13 @@
-//! Each page in its states, and with markup in every text.
+//! Each page in its states, against golden HTML, and with markup in every text. `UPDATE_GOLDEN=1` writes the files anew.
 
+use crate::configuration::fields::{SectionKind, Target, fields};
 use crate::frame::Frame;
-use crate::overview::{Overview, page};
-use crate::{components, events, group, node, sign_in, verb, what_if};
-use api::{Components, NodeState, Phase, RolloutShown, Status};
-use maud::Markup;
-use model::stored::EventRecord;
-use planner::foresight::{Loss, Lost};
-use planner::verdicts::{GroupVerdicts, NodeVerdict, Part};
+use crate::*;
+use api::verb::Verb;
+use api::{NodeState, Phase, PlanInputs, Problem, ProblemKind, Status};
+use model::stored::{ClusterState, EventRecord, Role};
+use planner::{NodeView, Standing, Takeover, View};
+use serde_json::json;
 
 /// A cluster of three, with a group on its second node.
 const STATUS: &str = r#"{"cluster":"shop","revision":42,"node":"n1","leader":"n1","as_of":"2026-11-22T18:30:05.000Z",
@@ -27,25 +27,6 @@ fn status() -> Status {
     serde_json::from_str(&STATUS.replace("NODES", &nodes)).unwrap()
 }
 
-fn verdicts() -> Vec<GroupVerdicts> {
-    let parts = [("n1", Part::TakesOver), ("n2", Part::Has), ("n3", Part::NotReady)];
-    let nodes =
-        parts.map(|(name, part)| NodeVerdict { node: name.parse().unwrap(), part, reason: "WHY".to_owned() });
-    vec![GroupVerdicts { group: "web".parse().unwrap(), nodes: nodes.into() }]
-}
-
-fn frame() -> Frame {
-    let others = vec![("n2".to_owned(), "https://10.0.0.2:7400/console/".to_owned())];
-    Frame {
-        cluster: Some("shop".to_owned()),
-        node: "n1".to_owned(),
-        as_of: "2026-11-22T18:30:05.000Z".to_owned(),
-        user: Some("alice".to_owned()),
-        others,
-        version: "1".to_owned(),
-    }
-}
-
 fn event() -> EventRecord {
     EventRecord {
         seq: 1,
@@ -60,81 +41,6 @@ fn event() -> EventRecord {
     }
 }
 
-fn overview(status: &Status, losses: &[Loss]) -> String {
-    let (verdicts, events) = (verdicts(), [event()]);
-    let shown = Overview { status, verdicts: &verdicts, losses, events: &events, filter: "" };
-    page(&frame(), &shown).into_string()
-}
-
-#[track_caller]
-fn check(page: &str, words: &[&str]) {
-    for word in words {
-        assert!(page.contains(word), "{word}: {page}");
-    }
-    assert!(page.starts_with("<!DOCTYPE html>") && page.ends_with("</html>"));
-    let twice = page.split('<').find(|tag| tag.matches(" class=").count() > 1);
-    assert_eq!(twice, None, "browsers take the first of two classes");
-}
-
-#[test]
-fn the_first_page_says_whether_anything_is_down_and_what_the_next_failure_does() {
-    check(
-        &overview(&status(), &[]),
-        &[
-            "Everything runs.",
-            "Any one node may be lost.",
-            "takes over",
-            "runs here",
-            "1.5 s",
-            "the kernel cuts it off",
-        ],
-    );
-    let lost = Lost { group: "web".parse().unwrap(), reason: String::new() };
-    let loss = Loss {
-        failures: vec!["node:n2=down".to_owned()],
-        down: vec![lost],
-        unreachable: Vec::new(),
-        leaves: None,
-    };
-    check(&overview(&status(), &[loss]), &["except one: if n2 is lost, web has nowhere to go."]);
-
-    let mut failed = status();
-    failed.groups[0].state = "failed".to_owned();
-    check(&overview(&failed, &[]), &["web is not running.", "failed here"]);
-
-    let mut without_node = status();
-    without_node.nodes[2].state = NodeState::Down;
-    check(&overview(&without_node, &[]), &["class=\"lost\"", "It is off…"]);
-}
-
-#[test]
-fn a_node_without_a_majority_or_a_cluster_says_what_it_cannot_know_and_what_to_do() {
-    let mut cut_off = status();
-    cut_off.standing.phase = Phase::NoQuorum;
-    (cut_off.quorum.present, cut_off.quorum.missing) = (1, vec!["n2".to_owned(), "n3".to_owned()]);
-    check(
-        &overview(&cut_off, &[]),
-        &["n1 sees 1 of 3 votes, and has stopped what it ran.", "What n2 and n3 run, it cannot know."],
-    );
-    let mut alone = status();
-    alone.standing.phase = Phase::NoCluster;
-    check(&overview(&alone, &[]), &["steadfast init --name CLUSTER", "steadfast join ADDRESS"]);
-    let mut empty = status();
-    empty.groups.clear();
-    check(
-        &overview(&empty, &[]),
-        &["Ready for the first group.", "steadfast apply --file cluster.toml --dry-run"],
-    );
-}
-
-#[test]
-fn many_nodes_are_listed_by_their_parts() {
-    let mut large = status();
-    let one = large.nodes[0].clone();
-    large.nodes.extend((4..=9).map(|number| api::NodeShown { name: format!("n{number}"), ..one.clone() }));
-    check(&overview(&large, &[]), &["Runs on", "Also ready"]);
-}
-
 /// Two nodes, one of which has an older library.
 const COMPONENTS: &str = r#"{"baseline":4,"silent":[{"node":"n3","reason":"it is down"}],"nodes":[
 {"node":"n1","subjects":[],"components":[],"findings":[],"differ":0,"maintenance":false,"troubles":[]},
@@ -144,72 +50,212 @@ const COMPONENTS: &str = r#"{"baseline":4,"silent":[{"node":"n3","reason":"it is
 const ROLLOUT: &str = r#"{"id":3,"purpose":"repair","by":"alice","started":"2026-11-22T18:30:00.000Z","state":"running",
 "at":"AT","nodes":[{"name":"n2","state":"draining"}]}"#;
 
-#[test]
-fn components_that_differ_are_listed_by_node_with_the_way_to_repair_them() {
-    let mut found: Components = serde_json::from_str(COMPONENTS).unwrap();
-    let rollout: RolloutShown = serde_json::from_str(ROLLOUT).unwrap();
-    let shown = |found: &Components, rollout| components::page(&frame(), found, rollout).into_string();
+const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\npreferred_owners = [\"n2\"]\n\
+                    [[group.resource]]\nname = \"ip\"\ntype = \"ip-address\"\naddress = \"10.0.0.9/24\"\n";
+
+fn frame() -> Frame {
+    Frame {
+        cluster: Some("shop".to_owned()),
+        node: "n1".to_owned(),
+        as_of: "2026-11-22T18:30:05.000Z".to_owned(),
+        user: Some("night".to_owned()),
+        role: Some(Role::Administrator),
+        has_quorum: true,
+        ..Frame::default()
+    }
+}
+
+/// The cluster of [`STATUS`] after a change.
+fn snapshot(change: impl FnOnce(&mut Status, &mut PlanInputs)) -> Snapshot {
+    let (spec, mut status) = (declaration::parse(FILE).unwrap().spec, status());
+    let nodes =
+        status.nodes.iter().map(|node| NodeView::new(node.name.parse().unwrap(), Standing::Up)).collect();
+    let view = planner::foresight::settled(&spec, &View { nodes, ..View::default() });
+    let (node, steps, remarks) = Default::default();
+    let mut inputs = PlanInputs { made: None, node, leads: true, revision: 42, spec, view, steps, remarks };
+    change(&mut status, &mut inputs);
+    Snapshot {
+        events: vec![event()],
+        ..Snapshot::new(status, inputs, serde_json::from_str(COMPONENTS).unwrap())
+    }
+}
+
+fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) {
+    (status.nodes[1].state, status.groups[0].state) = (NodeState::Down, "pending".to_owned());
+    inputs.view.nodes[1].standing = Standing::Down;
+    inputs.view.groups.values_mut().next().unwrap().copies[0].takeover = takeover;
+}
+
+/// Compares the page's `main` with its golden file, and looks for words anywhere in it.
+#[track_caller]
+fn check(name: &str, page: Markup, words: &[&str]) {
+    let page = page.into_string();
+    for word in words {
+        assert!(page.contains(word), "{word}: {page}");
+    }
+    let main = page[page.find("<main").unwrap()..page.find("</main>").unwrap()].to_owned();
+    let main = ["<section", "<tr", "<td", "<th ", "<li", "<p", "<div"]
+        .iter()
+        .fold(main, |text, tag| text.replace(tag, &format!("\n{tag}")));
+    let path = format!("{}/tests/golden/{name}.html", env!("CARGO_MANIFEST_DIR"));
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        std::fs::write(&path, main.clone() + "\n").unwrap();
+    }
+    assert_eq!(std::fs::read_to_string(path).unwrap().trim_end(), main, "{name}");
+}
+
+#[track_caller]
+fn check_overview(name: &str, words: &[&str], change: impl FnOnce(&mut Status, &mut PlanInputs)) {
+    let snapshot = snapshot(change);
     check(
-        &shown(&found, Some(&rollout)),
-        &[
-            "n2 differs from the baseline.",
-            "/usr/lib/libweb.so.1",
-            "and 2 more",
-            "/console/do/repair/n2",
-            "n3 did not answer",
-            "n2: draining",
-        ],
+        name,
+        overview::page(&Frame { has_quorum: snapshot.status.quorum.has, ..frame() }, &snapshot, ""),
+        words,
     );
-    found.nodes[1].differ = 0;
-    check(&shown(&found, None), &["All nodes that answer have the validated components."]);
-    found.baseline = None;
-    check(&shown(&found, None), &["steadfast baseline capture"]);
+}
+
+#[test]
+fn the_overview_says_whether_anything_is_down_and_what_the_next_failure_does() {
+    check_overview(
+        "healthy",
+        &["Everything runs.", "any one node would be survived", "takes over", "1.5 s"],
+        |_, _| {},
+    );
+    check_overview("one-owner", &["if n2 is lost, web stays down.", "may not"], |_, inputs| {
+        inputs.spec.groups[0].possible_owners = vec!["n2".parse().unwrap()];
+    });
+    check_overview("failed", &["web is down.", "failed here"], |status, _| {
+        status.groups[0].state = "failed".to_owned();
+    });
+    check_overview("stopped", &["web was stopped on request.", "Start…"], |status, inputs| {
+        status.groups[0].state = "offline".to_owned();
+        inputs.view.groups.values_mut().for_each(|group| group.wanted_offline = true);
+    });
+    check_overview("no-groups", &["Ready for the first group.", "steadfast apply"], |status, _| {
+        status.groups.clear();
+    });
+    check_overview("nine-nodes", &["Runs on", "Also ready", "/console/node/n9"], |status, _| {
+        let first = status.nodes[0].clone();
+        status
+            .nodes
+            .extend((4..=9).map(|number| api::NodeShown { name: format!("n{number}"), ..first.clone() }));
+    });
+}
+
+#[test]
+fn the_overview_follows_the_loss_of_a_node_and_of_the_quorum() {
+    check_overview(
+        "takeover",
+        &["web is being taken over.", "1.3 s at most", "ran here"],
+        |status, inputs| {
+            lose_owner(status, inputs, Takeover::At(inputs.view.now.unix_ms + 1_250));
+        },
+    );
+    check_overview("waits", &["web waits for you.", "It is off…"], |status, inputs| {
+        lose_owner(status, inputs, Takeover::Never("it has a disk".to_owned()));
+        (status.alarms[0].event, status.alarms[0].text) = (20909, "group web stays down".to_owned());
+    });
+    check_overview("no-leader", &["n1 hears no leader."], |_, inputs| inputs.leads = false);
+    check_overview(
+        "no-quorum",
+        &["n1 sees 1 of 3 votes", "what runs on n2 and n3", "last known here"],
+        |status, inputs| {
+            (status.standing.phase, status.quorum.has, inputs.leads) = (Phase::NoQuorum, false, false);
+            (status.quorum.present, status.quorum.missing) = (1, vec!["n2".to_owned(), "n3".to_owned()]);
+        },
+    );
+    check("no-cluster", sign_in::page(&Frame::default(), None), &["steadfast init", "steadfast join"]);
+}
+
+/// All pages, with `text` wherever a node, an agent or a user chooses the words.
+fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
+    let mut now = snapshot(|status, _| {
+        (status.groups[0].reason, status.alarms[0].text) = (text.to_owned(), text.to_owned());
+    });
+    (now.events[0].text, now.components.nodes[1].findings[0].text) = (text.to_owned(), text.to_owned());
+    now.status.quorum.witness = Some(text.to_owned());
+    let running = api::RolloutShown { at: Some(text.to_owned()), ..serde_json::from_str(ROLLOUT).unwrap() };
+    let frame = &Frame { rollout: Some(running.clone()), ..frame() };
+    let outlook = api::GroupOutlook {
+        group: "web".to_owned(),
+        nodes: now.verdicts[0].nodes.clone(),
+        takeover: Vec::new(),
+    };
+    let intent = serde_json::from_value(json!({"verb": Verb::Evict, "subject": text})).unwrap();
+    let preview = json!({"revision": 1, "title": text, "meaning": text, "command": text, "destinations": [], "groups": [], "notes": [text]});
+    let problem = Problem::new(ProblemKind::Conflict, text);
+    let target = Target {
+        section: SectionKind::Node,
+        group: String::new(),
+        name: text.to_owned(),
+        kind: String::new(),
+    };
+    let mut fields = fields(&target, &[]);
+    fields.iter_mut().for_each(|field| field.value = text.to_owned());
+    let sessions =
+        serde_json::from_value(json!([{"user": text, "from": text, "node": text, "began": ""}])).unwrap();
+    let found = api::Events { events: now.events.clone(), silent: Vec::new() };
+    vec![
+        ("filter", overview::page(frame, &now, text)),
+        ("group", group::page(frame, &now, &now.status.groups[0], &outlook)),
+        ("node", node::page(frame, &now, &now.status.nodes[0])),
+        ("components", components::page(frame, &now, &now.components)),
+        ("rollout", rollout::page(frame, Some(&running))),
+        ("events", crate::events::page(frame, &api::EventQuery::default(), &found)),
+        ("preview", verb::page(frame, &intent, &serde_json::from_value(preview).unwrap(), Some(&problem))),
+        ("what-if-refused", what_if::page(frame, &now, &[text.to_owned()])),
+        (
+            "access",
+            access::page(
+                frame,
+                &now,
+                &access::Access { credentials: Vec::new(), tokens: Vec::new(), sessions },
+            ),
+        ),
+        ("configuration", configuration::page(frame, &now, "")),
+        ("form", configuration::form::section_form(frame, &target, &fields, 1, Some(&problem))),
+        ("text", configuration::form::text_form(frame, text, 1, None)),
+        ("sign-in", sign_in::page(frame, Some(text))),
+    ]
+}
+
+#[test]
+fn every_page_shows_a_rolling_repair() {
+    for (name, page) in pages_with("TEXT") {
+        check(name, page, &["Rolling repair: running", "n2 draining"]);
+    }
+}
+
+#[test]
+fn a_forecast_shows_the_overview_as_it_would_be() {
+    let page = what_if::page(&frame(), &snapshot(|_, _| {}), &["node:n2=down".to_owned()]);
+    check("what-if", page, &["nothing would stay down", "web would move", "?if=node:n2=down,node:n1=down"]);
 }
 
 #[test]
 fn markup_in_texts_is_shown_and_not_obeyed() {
-    const EVIL: &str = "<script>alert(1)</script>\" onload=\"alert(2)";
-    let text = serde_json::to_string(&status()).unwrap();
-    let quoted = serde_json::to_string(EVIL).unwrap();
-    let quoted = quoted.trim_matches('"');
-    let text =
-        text.replace("REASON", quoted).replace("ALARM", quoted).replace("member of cluster shop", quoted);
-    let evil: Status = serde_json::from_str(&text).unwrap();
-    let mut verdicts = verdicts();
-    verdicts[0].nodes[2].reason = EVIL.to_owned();
-    let events = [EventRecord { text: EVIL.to_owned(), level: EVIL.to_owned(), ..event() }];
-    let shown = Overview { status: &evil, verdicts: &verdicts, losses: &[], events: &events, filter: EVIL };
-    let preview = verb::Preview {
-        verb: EVIL.to_owned(),
-        subject: EVIL.to_owned(),
-        deed: EVIL.to_owned(),
-        meaning: EVIL.to_owned(),
-        command: EVIL.to_owned(),
-        to: Some(EVIL.to_owned()),
-        choices: vec![(EVIL.to_owned(), Some(EVIL.to_owned()))],
-        is_final: true,
-        ..verb::Preview::default()
-    };
-    let supposed = [EVIL.to_owned()];
-    let in_components = ["FINDING", "TROUBLE", "AT"]
-        .iter()
-        .fold((COMPONENTS.to_owned(), ROLLOUT.to_owned()), |(found, rollout), word| {
-            (found.replace(word, quoted), rollout.replace(word, quoted))
-        });
-    let found: Components = serde_json::from_str(&in_components.0).unwrap();
-    let rollout: RolloutShown = serde_json::from_str(&in_components.1).unwrap();
-    let pages: [Markup; 8] = [
-        components::page(&frame(), &found, Some(&rollout)),
-        page(&frame(), &shown),
-        group::page(&frame(), &evil.groups[0], verdicts.first()),
-        node::page(&frame(), &evil, &evil.nodes[0]),
-        events::page(&frame(), &events, EVIL, &[EVIL.to_owned()]),
-        verb::preview(&frame(), &preview, Some(EVIL)),
-        what_if::page(&frame(), &supposed, Err(EVIL), &[]),
-        sign_in::page(&frame(), Some(EVIL)),
-    ];
-    for page in pages.map(Markup::into_string) {
-        assert!(!page.contains("<script>alert") && !page.contains("\" onload=\""), "{page}");
-        assert!(page.contains("&lt;script&gt;") || page.contains("n1 is up"), "{page}");
+    for (name, page) in pages_with("<script>alert(1)</script>`<script>`\" onload=\"alert(2)") {
+        let page = page.into_string();
+        assert!(
+            !page.contains("<script>") && !page.contains("\" onload=\"") && page.contains("&lt;script&gt;"),
+            "{name}: {page}"
+        );
+    }
+    let unescaped = ["Pre", "Escaped"].concat();
+    let found = std::process::Command::new("grep").args(["-rl", &unescaped, "src"]).output().unwrap();
+    assert_eq!(found.status.code(), Some(1), "{found:?}");
+}
+
+#[test]
+fn the_dashboard_and_the_manual_name_the_metrics_that_there_are() {
+    let text = metrics::exposition(&status(), &ClusterState::default(), None);
+    assert!(text.contains("steadfast_group_takeover_bound_seconds{cluster=\"shop\",group=\"web\"} 1.45\n"));
+    let names: Vec<&str> =
+        text.lines().filter_map(|line| line.strip_prefix("# HELP steadfast_")?.split(' ').next()).collect();
+    for used in include_str!("../../../../packaging/grafana-dashboard.json").split("steadfast_").skip(1) {
+        assert!(names.contains(&used.split(['{', ',']).next().unwrap()), "{used}");
+    }
+    for name in names {
+        assert!(include_str!("../../../../docs/metrics.md").contains(&format!("`{name}`")), "{name}");
     }
 }

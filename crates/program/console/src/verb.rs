@@ -1,115 +1,80 @@
-//! Changes: each opens its preview first, which says what would move and which command does the same.
+//! The preview of a change: which groups it touches, for how long, and which command does the same.
 
-use crate::frame::{Frame, Section, notice};
+use crate::frame::{Frame, Section, card, notice, refusal};
 use crate::marks::Mark;
-use crate::words::list;
+use crate::words::{address, prose};
+use api::{GroupEffect, Intent, Preview, Problem};
 use maud::{Markup, html};
-use planner::{GroupReport, Outcome};
 
-/// A link to the preview of a change.
-pub(crate) fn link(verb: &str, subject: &str, to: Option<&str>, word: &str) -> Markup {
-    let to = to.map(|to| format!("?to={to}")).unwrap_or_default();
-    html! { a .button href={ "/console/do/" (verb) "/" (subject) (to) } { (word) } }
-}
+/// Lines of one list; the others are counted.
+const LINES_MAX: usize = 50;
 
-/// A change before it is made.
-#[derive(Debug, Clone, Default)]
-pub struct Preview {
-    /// Such as `move`.
-    pub verb: String,
-    /// The group or node.
-    pub subject: String,
-    /// The words on the button: `Move web to n2`.
-    pub deed: String,
-    /// What it means, in a sentence.
-    pub meaning: String,
-    /// The same on the command line.
-    pub command: String,
-    /// The node that was chosen.
-    pub to: Option<String>,
-    /// The nodes that can be chosen, each with the reason why not.
-    pub choices: Vec<(String, Option<String>)>,
-    /// The groups that would change.
-    pub changes: Vec<GroupReport>,
-    /// The cluster's revision that this was found out at.
-    pub revision: u64,
-    /// Whether the subject's name has to be typed.
-    pub is_final: bool,
-}
-
-/// The page.
+/// The page. `problem` is the reason for which the change was just refused.
 #[must_use]
-pub fn preview(frame: &Frame, preview: &Preview, problem: Option<&str>) -> Markup {
+pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&Problem>) -> Markup {
     let main = html! {
-        h1 { (preview.deed) "?" }
+        h1 { (preview.title) "?" }
         p .lead { (preview.meaning) }
-        @if let Some(problem) = problem { (notice(Mark::Bad, "Nothing was changed.", problem, &html! {})) }
-        @if !preview.choices.is_empty() { (choices(preview)) }
-        @if preview.choices.is_empty() || preview.to.is_some() {
-            (changes(&preview.changes))
-            form .confirm method="post" action={ "/console/do/" (preview.verb) "/" (preview.subject) } {
-                input type="hidden" name="revision" value=(preview.revision);
-                @if let Some(to) = &preview.to { input type="hidden" name="to" value=(to); }
-                @if preview.is_final {
-                    label for="typed" { "This cannot be undone. Type " strong { (preview.subject) } " to go on" }
-                    input #typed name="typed" autocomplete="off" required pattern=(preview.subject);
-                }
-                button type="submit" { (preview.deed) }
-                a href="/console/" { "Leave it" }
-            }
-            p .quiet { "The same on the command line: " code { (preview.command) } }
+        @if let Some(problem) = problem { (refusal(problem)) }
+        @if !preview.destinations.is_empty() { (card("Where to", &destinations(intent, preview))) }
+        @if let Some(why) = &preview.refusal {
+            (notice(Mark::Bad, "This would be refused", why, &html! { a href="/console/" { "Back to the overview" } }))
+        } @else {
+            (effects(&preview.groups, &preview.notes))
+            @if frame.allows(intent.verb) { (confirmation(intent, preview)) }
         }
+        p .quiet { "The same on the command line:" }
+        pre { (preview.command) }
     };
-    frame.page(Some(Section::Overview), &preview.deed, &main)
+    frame.still_page(Some(Section::Overview), &preview.title, &main)
 }
 
-fn choices(preview: &Preview) -> Markup {
+fn confirmation(intent: &Intent, preview: &Preview) -> Markup {
+    let (verb, to) = (api::word(intent.verb), preview.to.as_deref().unwrap_or_default());
+    let query =
+        [("verb", &*verb), ("subject", &intent.subject), ("to", to), ("credentials", &intent.credentials)];
     html! {
-        section .card {
-            h2 { "Where to?" }
-            ul .plain {
-                @for (node, refusal) in &preview.choices {
-                    li {
-                        @match refusal {
-                            None => {
-                                @let here = preview.to.as_deref() == Some(node);
-                                a .button href={ "/console/do/" (preview.verb) "/" (preview.subject) "?to=" (node) }
-                                    aria-current=[here.then_some("true")] { (node) }
-                            }
-                            Some(why) => { span .state { (Mark::Nothing.shape()) (node) } span .quiet { (why) } }
-                        }
-                    }
-                }
+        form .confirm method="post" action=(address("/console/do", &query)) {
+            input type="hidden" name="revision" value=(preview.revision);
+            @if intent.verb.is_final() {
+                label for="typed" { "This cannot be undone. Type " strong { (intent.subject) } " to go on" }
+                input #typed name="typed" autocomplete="off" required;
             }
+            @if intent.verb.needs_reason() {
+                label for="reason" { "Reason" }
+                input #reason name="reason" value=(intent.reason) required;
+            }
+            button .primary type="submit" { (preview.title) }
+            a href="/console/" { "Cancel" }
         }
     }
 }
 
-fn changes(changes: &[GroupReport]) -> Markup {
+fn destinations(intent: &Intent, preview: &Preview) -> Markup {
     html! {
-        section .card {
-            h2 { "What would happen" }
-            @if changes.is_empty() { p { "Nothing moves, and nothing is interrupted." } }
-            ul .plain {
-                @for group in changes {
-                    @let places: Vec<&str> = group.places.iter().map(|place| place.node.as_str()).collect();
-                    @let mark = if places.is_empty() { Mark::Bad } else { Mark::Next };
-                    li class=(mark.class()) {
-                        span .state {
-                            (mark.shape())
-                            strong { (group.group) } " "
-                            @match group.outcome {
-                                Outcome::Moves => { "moves to " (list(&places)) ", and is interrupted for as long as it takes to stop and start" }
-                                Outcome::Starts => { "starts on " (list(&places)) }
-                                Outcome::Recovers => { "is restarted on " (list(&places)) }
-                                Outcome::Stops | Outcome::Down => { "is down" }
-                                Outcome::Stays | Outcome::Frozen => { "stays as it is" }
-                            }
-                        }
-                        span .quiet { (group.reason) }
-                    }
-                }
-            }
+        p .verbs { @for choice in preview.destinations.iter().filter(|it| it.refusal.is_none()) {
+            @let query = [("verb", "move"), ("subject", &intent.subject), ("to", &choice.node)];
+            @let is_chosen = preview.to.as_ref() == Some(&choice.node);
+            a .button href=(address("/console/do", &query)) aria-current=[is_chosen.then_some("true")] { (choice.node) }
+        } }
+        @for choice in &preview.destinations {
+            @if let Some(why) = &choice.refusal { p .quiet { "Not " (choice.node) ": " (prose(why)) } }
         }
     }
+}
+
+/// The box with the effects of a change.
+pub(crate) fn effects(groups: &[GroupEffect], notes: &[String]) -> Markup {
+    let surplus = groups.len().saturating_sub(LINES_MAX) + notes.len().saturating_sub(LINES_MAX);
+    let content = html! { ul .plain {
+        @if groups.is_empty() { li { (Mark::Good.state("No group moves or stops now.")) } }
+        @for effect in groups.iter().take(LINES_MAX) { li {
+            (if effect.nodes.is_empty() { Mark::Bad } else { Mark::Next }.shape())
+            strong { (effect.group) } " " (effect.predicate()) "."
+            span .quiet.below { (prose(&effect.reason)) }
+        } }
+        @for note in notes.iter().take(LINES_MAX) { li { (Mark::Nothing.shape()) (prose(note)) } }
+        @if surplus > 0 { li .quiet { "and " (surplus) " more" } }
+    } };
+    card("What would happen", &content)
 }

@@ -1,85 +1,118 @@
 //! Hypotheses: where every group would be if something failed. All of it is in the page's address.
 
-use crate::frame::{Frame, Section, notice};
+use crate::Snapshot;
+use crate::frame::{Frame, Section, card, notice, table};
 use crate::marks::Mark;
-use crate::words::list;
+use crate::matrix::matrix;
+use crate::words::{list, prose};
+use api::NodeState;
 use maud::{Markup, html};
-use planner::{Outcome, Report};
+use planner::Standing;
+use planner::foresight::{self, Loss};
+use planner::hypothesis::Hypothesis;
 
-/// A failure, and what it would leave down.
-#[derive(Debug, Clone)]
-pub struct Supposed {
-    /// As the address has it: `node:n1=down`.
-    pub text: String,
-    /// The groups that would be down.
-    pub down: Vec<String>,
+/// Each further failure costs a plan. Tried are so many, divided by the number of groups.
+const GROUP_PLANS_MAX: usize = 30_000;
+
+/// The address of the page with one more failure.
+pub(crate) fn address_with(supposed: &[String], further: &str) -> String {
+    let all: Vec<&str> = supposed.iter().map(String::as_str).chain([further]).collect();
+    format!("/console/what-if?if={}", all.join(","))
 }
 
-/// The page. `supposed` is what happens at once, `report` where everything would be then.
+/// The page. `supposed` are the failures that happen at once, such as `node:n1=down`.
 #[must_use]
-pub fn page(
-    frame: &Frame,
-    supposed: &[String],
-    report: Result<&Report, &str>,
-    failures: &[Supposed],
-) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, supposed: &[String]) -> Markup {
     let main = html! {
-        h1 { @if supposed.is_empty() { "What if something fails?" } @else { "If " (phrases(supposed)) } }
-        @match report {
-            Err(problem) => (notice(Mark::Bad, "This cannot be supposed.", problem, &html! {})),
-            Ok(report) if !supposed.is_empty() => (outcome(report)),
-            Ok(_) => { p .lead { "Nothing is changed by asking." } }
-        }
-        section .card {
-            h2 { @if supposed.is_empty() { "Everything that can fail" } @else { "And this one too?" } }
-            table {
-                thead { tr { th scope="col" { "If" } th scope="col" { "would be down" } } }
-                tbody {
-                    @for one in failures {
-                        @let all = supposed.iter().chain([&one.text]).cloned().collect::<Vec<_>>().join(",");
-                        @let mark = if one.down.is_empty() { Mark::Good } else { Mark::Bad };
-                        tr {
-                            th scope="row" { a href={ "/console/what-if?if=" (all) } { (phrase(&one.text)) } }
-                            td class=(mark.class()) {
-                                @let names: Vec<&str> = one.down.iter().map(String::as_str).collect();
-                                span .state { (mark.shape()) @if names.is_empty() { "nothing" } @else { (list(&names)) } }
-                            }
-                        }
-                    }
-                }
+        @if supposed.is_empty() {
+            h1 { "What if something fails?" }
+            p .lead { "Choose a failure to see where everything would be. Asking changes nothing." }
+            (further_failures(snapshot, supposed))
+        } @else {
+            @match after_failures(snapshot, supposed) {
+                Ok(then) => (outcome(frame, snapshot, &then, supposed)),
+                Err(problem) => { h1 { "This cannot be supposed." } (notice(Mark::Bad, &problem, "", &html! {})) }
             }
+            p { a href="/console/what-if" { "Begin again" } }
         }
-        @if !supposed.is_empty() { p { a href="/console/what-if" { "Begin again" } } }
     };
     frame.page(Some(Section::WhatIf), "What if", &main)
 }
 
-fn outcome(report: &Report) -> Markup {
-    let changed = report.groups.iter().filter(|group| group.outcome != Outcome::Stays);
-    let changed: Vec<_> = changed.collect();
+/// The cluster as it would be once it has settled after these failures.
+fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, String> {
+    let (mut status, mut inputs) = (snapshot.status.clone(), snapshot.inputs.clone());
+    let mut view = foresight::settled(&inputs.spec, &inputs.view);
+    for text in supposed {
+        let failure = text.parse::<Hypothesis>().map_err(|error| error.to_string())?;
+        failure.apply(&inputs.spec, &mut view).map_err(|error| error.to_string())?;
+    }
+    for report in planner::plan(&inputs.spec, &view).report.groups {
+        let Some(group) = status.groups.iter_mut().find(|it| it.name == report.group.as_str()) else {
+            continue;
+        };
+        let places: Vec<&str> = report.places.iter().map(|place| place.node.as_str()).collect();
+        group.state = if places.is_empty() { "offline" } else { "online" }.to_owned();
+        (group.owner, group.reason) = ((!places.is_empty()).then(|| places.join(", ")), report.reason);
+    }
+    for (node, then) in status.nodes.iter_mut().zip(&view.nodes) {
+        node.state = match then.standing {
+            Standing::Down => NodeState::Down,
+            Standing::Isolated => NodeState::Isolated,
+            Standing::Draining => NodeState::Draining,
+            _ => node.state,
+        };
+        node.networks.clear();
+    }
+    (status.leader, inputs.view) = (None, foresight::settled(&inputs.spec, &view));
+    Ok(Snapshot::new(status, inputs, snapshot.components.clone()))
+}
+
+fn outcome(frame: &Frame, now: &Snapshot, then: &Snapshot, supposed: &[String]) -> Markup {
+    let groups = || then.status.groups.iter().filter(|group| !then.is_wanted_offline(group));
+    let down: Vec<&str> = groups().filter(|it| it.owner.is_none()).map(|it| it.name.as_str()).collect();
+    let has_moved = |group: &&api::GroupShown| {
+        group.owner.is_some()
+            && now.status.groups.iter().any(|it| it.name == group.name && it.owner != group.owner)
+    };
+    let moved: Vec<&str> = groups().filter(has_moved).map(|it| it.name.as_str()).collect();
     html! {
-        @if changed.is_empty() { p .lead { "Nothing moves, and nothing is down." } }
-        @else {
-            section .card {
-                h2 { "What would change" }
-                table {
-                    thead { tr { th scope="col" { "Group" } th scope="col" { "Then" } th scope="col" { "Why" } } }
-                    tbody {
-                        @for group in changed {
-                            @let places: Vec<&str> = group.places.iter().map(|place| place.node.as_str()).collect();
-                            @let mark = if places.is_empty() { Mark::Bad } else { Mark::Next };
-                            tr {
-                                th scope="row" { (group.group) }
-                                td class=(mark.class()) {
-                                    span .state { (mark.shape()) @if places.is_empty() { "down" } @else { "on " (list(&places)) } }
-                                }
-                                td { (group.reason) }
-                            }
-                        }
-                    }
-                }
-            }
-        }
+        h1 { "If " (phrases(supposed)) ", " @if down.is_empty() { "nothing" } @else { (list(&down)) } " would stay down." }
+        p .lead { @if moved.is_empty() { "Nothing" } @else { (list(&moved)) } " would move. This is a forecast: nothing was changed." }
+        @for group in groups().filter(|it| it.owner.is_none()).take(3) { (notice(Mark::Bad, &group.name, &group.reason, &html! {})) }
+        (card("Where every group would run", &matrix(frame, then, &then.verdicts, supposed)))
+        (further_failures(then, supposed))
+    }
+}
+
+fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
+    let (spec, view) = (&snapshot.inputs.spec, &snapshot.inputs.view);
+    let mut all = foresight::failures(spec, view);
+    all.retain(|failure| !supposed.contains(&failure.to_string()));
+    all.sort_by_key(|failure| !matches!(failure, Hypothesis::Node(..) | Hypothesis::Network(_)));
+    let tried: Vec<_> =
+        all.iter().take(GROUP_PLANS_MAX / spec.groups.len().max(1)).map(|it| vec![it.clone()]).collect();
+    let losses = foresight::losses(spec, view, &tried);
+    let link = |text: &str| html! { a href=(address_with(supposed, text)) { (phrase(text)) } };
+    let row = |loss: &Loss| {
+        let lost = || loss.down.iter().chain(&loss.unreachable);
+        let names: Vec<&str> = lost().map(|it| it.group.as_str()).collect();
+        vec![
+            link(&loss.failures.concat()),
+            Mark::Bad.state(&list(&names)),
+            prose(lost().next().map_or("", |it| &it.reason)),
+        ]
+    };
+    let survived = tried
+        .iter()
+        .flatten()
+        .map(ToString::to_string)
+        .filter(|it| !losses.iter().any(|loss| loss.failures.contains(it)));
+    let which = if supposed.is_empty() { "Single" } else { "Further" };
+    html! {
+        (card(&format!("{which} failures that leave a group down"), &table(&["If", "Down", "Why"], losses.iter().map(row))))
+        (card(&format!("{which} failures that are survived"), &html! { ul .plain.columns { @for text in survived { li { (link(&text)) } } } }))
+        @if tried.len() < all.len() { p { (tried.len()) " of " (all.len()) " were tried. " code { "steadfast check" } " tries all." } }
     }
 }
 

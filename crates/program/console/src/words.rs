@@ -1,6 +1,23 @@
 //! Texts that several pages have in common.
 
 use api::{GroupShown, NodeState};
+use maud::{Markup, html};
+
+/// A text whose parts between backticks are code.
+pub(crate) fn prose(text: &str) -> Markup {
+    html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
+}
+
+/// A timestamp of RFC 3339 to the minute: `2026-11-22 18:30`.
+pub(crate) fn date_and_time(timestamp: &str) -> String {
+    timestamp.get(..16).unwrap_or(timestamp).replace('T', " ")
+}
+
+/// A link's target with a query, without the empty values.
+pub(crate) fn address(path: &str, query: &[(&str, &str)]) -> String {
+    let pairs = query.iter().copied().filter(|(_, value)| !value.is_empty());
+    api::client::with_query(path, &pairs.collect::<std::collections::BTreeMap<_, _>>())
+}
 
 /// A time that is waited at most, rounded up: `13.6 s at most`.
 pub(crate) fn at_most(ms: u64) -> String {
@@ -24,6 +41,7 @@ pub(crate) fn list(names: &[&str]) -> String {
     match names {
         [] => String::new(),
         [one] => (*one).to_owned(),
+        [a, b, c, rest @ ..] if rest.len() > 2 => format!("{a}, {b}, {c} and {} more", rest.len()),
         [all @ .., last] => format!("{} and {last}", all.join(", ")),
     }
 }

@@ -76,6 +76,8 @@ impl Inside {
     /// [`StartError`].
     pub fn new(dir: &Path) -> Result<Self, StartError> {
         let config = Config {
+            console_names: Vec::new(),
+            console_certificate: None,
             node: "n1".parse().expect("a constant, covered by the fuzz targets"),
             data_dir: dir.to_owned(),
             socket: dir.join("steadfast.sock"),

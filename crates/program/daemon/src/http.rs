@@ -2,7 +2,11 @@
 
 pub mod body;
 pub mod caller;
+mod compute;
+mod console_certificate;
 pub mod doors;
+mod event_tails;
+mod if_revision;
 pub mod listen;
 pub mod local;
 #[cfg(test)]
@@ -11,6 +15,7 @@ mod origin;
 pub mod problem;
 pub mod routes;
 mod session;
+mod watcher;
 
 use axum::body::Body;
 use axum::http::{Request, Response};
@@ -25,12 +30,12 @@ use std::sync::Arc;
 
 /// All routes.
 pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
-    routes::all()
+    routes::all(&node)
         .fallback(problem::no_such_path)
+        .layer(Extension(Arc::new(watcher::Watcher::new(node.clone(), components.clone()))))
         .layer(Extension(components))
         .layer(Extension(Arc::new(session::Codes::default())))
-        .layer(Extension(Arc::new(routes::console::Followers::default())))
-        .layer(axum::middleware::from_fn(origin::check))
+        .layer(axum::middleware::from_fn_with_state(node.clone(), origin::check))
         .with_state(node)
 }
 
@@ -39,10 +44,14 @@ pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
 pub(crate) fn service(
     router: Router,
     connection: Connection,
+    place: Option<Arc<doors::Place>>,
 ) -> impl Service<Request<Incoming>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone {
     let routes = TowerToHyperService::new(router);
     service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(connection.clone());
+        if let Some(place) = &place {
+            request.extensions_mut().insert(place.clone());
+        }
         routes.call(request)
     })
 }

@@ -23,6 +23,10 @@ pub struct Config {
     pub endpoints: Vec<Endpoint>,
     /// The watchdog that restarts it, if it has one.
     pub watchdog: Option<Watchdog>,
+    /// DNS names under which browsers reach it.
+    pub console_names: Vec<String>,
+    /// A PEM file with the administrator's own certificate chain and key for browsers.
+    pub console_certificate: Option<PathBuf>,
 }
 
 /// A watchdog.
@@ -121,6 +125,24 @@ struct File {
     networks: Vec<IpAddr>,
     watchdog: Option<WatchdogChoice>,
     watchdog_timeout: Option<Seconds>,
+    #[serde(default)]
+    console_names: Vec<DnsName>,
+    console_certificate: Option<AbsolutePath>,
+}
+
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
+struct DnsName(String);
+
+impl TryFrom<String> for DnsName {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match rustls::pki_types::DnsName::try_from(text.as_str()) {
+            Ok(_) => Ok(Self(text.to_lowercase())),
+            Err(_) => Err(format!("`{text}` is not a DNS name such as n1.example.org")),
+        }
+    }
 }
 
 /// Whole seconds, as watchdogs count.
@@ -135,6 +157,21 @@ impl TryFrom<String> for Seconds {
         let whole = |span: &Duration| span.subsec_nanos() == 0 && (1..=600).contains(&span.as_secs());
         let span = parse_duration(&text).filter(whole);
         span.map(Self).ok_or_else(|| format!("`{text}` is not a time-out in whole seconds, `1s` to `600s`"))
+    }
+}
+
+fn chosen_watchdog(
+    choice: Option<WatchdogChoice>,
+    timeout: Option<Duration>,
+    usual: Option<Watchdog>,
+) -> Option<Watchdog> {
+    match choice {
+        None => usual.map(|usual| Watchdog { timeout, ..usual }),
+        Some(WatchdogChoice::Off) => None,
+        Some(WatchdogChoice::Auto) => Some(Watchdog { timeout, ..Watchdog::default() }),
+        Some(WatchdogChoice::Device(path)) => {
+            Some(Watchdog { device: Some(path.to_path_buf()), timeout, is_default: false })
+        }
     }
 }
 
@@ -192,14 +229,7 @@ impl Config {
             return Err(invalid(0, "at most 8 networks".to_owned()));
         }
         let timeout = file.watchdog_timeout.map(|timeout| timeout.0);
-        let watchdog = match file.watchdog {
-            None => usual.map(|usual| Watchdog { timeout, ..usual }),
-            Some(WatchdogChoice::Off) => None,
-            Some(WatchdogChoice::Auto) => Some(Watchdog { timeout, ..Watchdog::default() }),
-            Some(WatchdogChoice::Device(path)) => {
-                Some(Watchdog { device: Some(path.to_path_buf()), timeout, is_default: false })
-            }
-        };
+        let watchdog = chosen_watchdog(file.watchdog, timeout, usual);
         if watchdog.is_none() && timeout.is_some() {
             let at = text.find("watchdog_timeout").unwrap_or(0);
             return Err(invalid(at, "`watchdog_timeout` is of a `watchdog`, which is not given".to_owned()));
@@ -210,6 +240,8 @@ impl Config {
             socket: file.socket.to_path_buf(),
             endpoints,
             watchdog,
+            console_names: file.console_names.into_iter().map(|name| name.0).collect(),
+            console_certificate: file.console_certificate.map(|path| path.to_path_buf()),
         })
     }
 }

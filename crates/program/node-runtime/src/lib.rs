@@ -17,6 +17,7 @@ mod disk_watch;
 pub mod engine;
 mod engine_transport;
 pub mod enter;
+pub mod expected_revision;
 pub mod force;
 mod hand_over;
 pub mod heartbeat;

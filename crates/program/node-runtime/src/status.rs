@@ -25,7 +25,11 @@ use store::engine::Stopped;
 /// The cluster as this node knows it; without the generation of the baseline and the alarms about it, which the daemon
 /// adds.
 pub async fn status(node: &Arc<Node>) -> Status {
-    let known = groups::cluster_groups(node).await;
+    status_with_groups(node, groups::cluster_groups(node).await)
+}
+
+/// As [`status`], without asking anybody.
+pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Status {
     let state = node.state();
     let quorum = node.quorum();
     let mut attributes = view::attributes(node);

@@ -1,5 +1,6 @@
 //! Writes: from any node to the leader, done once, refused at once where there is no majority.
 
+use crate::expected_revision;
 use crate::node::obstacle::Obstacle;
 use crate::node::quorum::Quorum;
 use crate::node::{Node, TheEngine};
@@ -39,9 +40,13 @@ impl Node {
     /// # Errors
     /// [`Problem`]: refused by the state, or no majority, or not known.
     pub async fn write(&self, actor: Actor, command: Command) -> Result<Written, Problem> {
+        let command = expected_revision::conditional(&self.state(), command);
         let proposal = Proposal { request: RequestId(clock::random()), at: clock::wall(), actor, command };
         match self.propose(proposal).await? {
-            Outcome::Done { revision, node } => Ok(Written { revision, node }),
+            Outcome::Done { revision, node } => {
+                expected_revision::advance(revision);
+                Ok(Written { revision, node })
+            }
             Outcome::Refused(why) => Err(rejected(&why)),
             Outcome::Nothing => Err(internal("a write", &"it had no outcome")),
         }
@@ -120,7 +125,13 @@ impl Node {
         engine: &TheEngine,
         proposal: Proposal,
     ) -> Result<Outcome, ProposeError> {
-        let Command::Evict { node } = &proposal.command else {
+        let command = match &proposal.command {
+            Command::IfUnchanged { revision, command } if engine.state().unchanged_since(*revision) => {
+                command
+            }
+            command => command,
+        };
+        let Command::Evict { node } = command else {
             return engine.propose(proposal, ATTEMPT).await;
         };
         let state = engine.state();

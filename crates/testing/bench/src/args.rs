@@ -44,6 +44,8 @@ pub(crate) enum FigureGroup {
     LeaderLoss,
     /// A thousand groups from one file, until all are online
     ManyGroups,
+    /// The web console in Chromium: first page, live updates, 100 open pages, 700 groups on 8 nodes
+    Console,
     /// Three nodes beside programs that leave no processor, and no disk, for others
     Busy,
     /// Clusters of 3, 9, 18 and 60 nodes on this machine that have nothing to do
@@ -104,6 +106,7 @@ impl FigureGroup {
             Self::Writers => "Group commit",
             Self::LeaderLoss => "Loss of the leader",
             Self::ManyGroups => "Many groups at once",
+            Self::Console => "The web console",
             Self::Busy => "A busy machine",
             Self::Sizes => "Clusters of several sizes",
             Self::Timers => "Shorter timers than those of the profile `fast`",

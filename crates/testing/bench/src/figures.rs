@@ -3,6 +3,7 @@
 pub(crate) mod busy;
 pub(crate) mod commit;
 pub(crate) mod components;
+pub(crate) mod console;
 pub(crate) mod failover;
 mod floor;
 pub(crate) mod guard;

@@ -54,6 +54,7 @@ pub(crate) struct Hosts {
     lab: Lab,
     binary: PathBuf,
     third: Third,
+    members: usize,
 }
 
 impl Hosts {
@@ -64,8 +65,18 @@ impl Hosts {
 
     /// The same with this third vote.
     pub(crate) async fn form_with(binary: &Path, file: &str, third: Third) -> Result<Self, Problem> {
-        let hosts = Self { lab: Lab::new(MEMBERS + 1)?, binary: binary.to_owned(), third };
-        let programs = if third == Third::Directory { MEMBERS - 1 } else { MEMBERS };
+        Self::form_members(binary, file, third, MEMBERS).await
+    }
+
+    /// The same with so many members.
+    pub(crate) async fn form_members(
+        binary: &Path,
+        file: &str,
+        third: Third,
+        members: usize,
+    ) -> Result<Self, Problem> {
+        let hosts = Self { lab: Lab::new(members + 1)?, binary: binary.to_owned(), third, members };
+        let programs = if third == Third::Directory { members - 1 } else { members };
         for index in 0..programs {
             hosts.configure(index)?;
             hosts.start(index)?;
@@ -91,7 +102,7 @@ impl Hosts {
 
     /// How many members are nodes.
     fn nodes(&self) -> usize {
-        if self.third == Third::Node { MEMBERS } else { MEMBERS - 1 }
+        if self.third == Third::Node { self.members } else { self.members - 1 }
     }
 
     /// The lab, for its faults.
@@ -247,18 +258,18 @@ impl Hosts {
             first.leader.clone().filter(|_| began.elapsed() > CALM)
         };
         let leader = self.until("a cluster at rest", leader).await?;
-        let index = (0..MEMBERS).find(|index| self.host(*index).name() == leader);
+        let index = (0..self.members).find(|index| self.host(*index).name() == leader);
         index.ok_or(Problem::Late { what: "one of three to lead".to_owned(), waited: PATIENCE, last: leader })
     }
 }
 
-/// All three are there in the eyes of all three, under one leader and at one revision.
+/// All voters, of which there are seven at most, are there in the eyes of all nodes, under one leader and at one revision.
 fn together(all: &[Option<Status>]) -> bool {
     let Some(Some(first)) = all.first() else { return false };
     let agrees = |status: &Status| {
         status.quorum.has
-            && status.quorum.present as usize == MEMBERS
-            && status.quorum.votes as usize == MEMBERS
+            && status.quorum.present as usize == all.len().clamp(MEMBERS, 7)
+            && status.quorum.votes as usize == all.len().clamp(MEMBERS, 7)
             && status.leader.is_some()
             && status.leader == first.leader
             && status.revision == first.revision

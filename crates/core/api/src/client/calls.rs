@@ -11,10 +11,10 @@ use crate::{
     ApplyAnswer, ApplyRequest, BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineInstall,
     BaselineQuery, BaselineShown, BaselineSummary, BaselineWish, BundleInstall, BundleOffered, Changed,
     Components, ConsoleLink, CredentialMade, CredentialRequest, CredentialShown, EventQuery, Events, Export,
-    GroupShown, InitAnswer, InitRequest, JoinCommand, JoinDone, MaintenanceRequest, MoveRequest, NodeShown,
-    PlanInputs, PlanInputsQuery, PlansMade, PlansQuery, QuorumForce, ResourceVerb, RolloutRequest,
-    RolloutShown, RolloutStarted, SignerRequest, SignerShown, Status, ThirdVoteRequest, ThirdVoteShown,
-    TokenMade, TokenRequest, TokenShown, TypeShown, Types, Upgraded, Used,
+    GroupShown, InitAnswer, InitRequest, Intent, JoinCommand, JoinDone, MaintenanceRequest, MoveRequest,
+    NodeShown, PlanInputs, PlanInputsQuery, PlansMade, PlansQuery, Preview, QuorumForce, ResourceVerb,
+    RolloutRequest, RolloutShown, RolloutStarted, SessionShown, SignerRequest, SignerShown, Status,
+    ThirdVoteRequest, ThirdVoteShown, TokenMade, TokenRequest, TokenShown, TypeShown, Types, Upgraded, Used,
 };
 use model::{CredentialName, GroupName, NodeName, TypeName};
 use std::path::PathBuf;
@@ -45,6 +45,21 @@ impl Client {
     /// The cluster as the answering node knows it.
     pub async fn status(&self) -> Result<Status, ClientError> {
         self.ask(Ask::get(paths::STATUS, READ_MAX)).await
+    }
+
+    /// The effect that a change would have.
+    pub async fn preview(&self, intent: &Intent) -> Result<Preview, ClientError> {
+        self.ask(Ask::get(with_query(paths::PREVIEW, intent), DESCRIBED_MAX)).await
+    }
+
+    /// The sessions of browsers.
+    pub async fn sessions(&self) -> Result<Vec<SessionShown>, ClientError> {
+        self.ask(Ask::get(paths::SESSIONS, CLUSTER_MAX)).await
+    }
+
+    /// Signs all browsers out.
+    pub async fn end_sessions(&self) -> Result<Changed, ClientError> {
+        self.ask(Ask::delete(paths::SESSIONS, CLUSTER_MAX)).await
     }
 
     /// Forms a cluster on the answering node.

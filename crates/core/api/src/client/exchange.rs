@@ -144,9 +144,11 @@ impl Client {
     }
 
     fn request(&self, ask: &Ask) -> Result<Request<Outgoing>, hyper::http::Error> {
+        let condition = self.if_revision.filter(|_| !ask.method.is_safe());
+        let query = condition.map(|revision| format!("?if_revision={revision}")).unwrap_or_default();
         let mut request = Request::builder()
             .method(ask.method.clone())
-            .uri(&ask.path)
+            .uri(format!("{}{query}", ask.path))
             .header(HOST, SERVER_NAME)
             .header(USER_AGENT, concat!("steadfast/", env!("CARGO_PKG_VERSION")))
             .header(ACCEPT, ask.accept);

@@ -4,7 +4,7 @@ use serde::Serialize;
 use std::fmt::Write as _;
 
 /// `path` with the query behind it: the fields that are there, in the order of their names.
-pub(super) fn with_query(path: &str, query: &impl Serialize) -> String {
+pub fn with_query(path: &str, query: &impl Serialize) -> String {
     let mut out = path.to_owned();
     let mut joint = '?';
     // Queries are flat records of texts and numbers; anything else would add nothing.

@@ -102,6 +102,9 @@ pub struct TokenShown {
 /// Make a credential for use from elsewhere than a node's local socket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CredentialRequest {
+    /// `viewer`, `operator` or `administrator`, which is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
     /// Its name.
     pub name: String,
     /// What kind.
@@ -174,4 +177,17 @@ pub struct Upgraded {
     pub version: u32,
     /// What was done, in a sentence.
     pub text: String,
+}
+
+/// A sign-in of a browser whose session may still be open.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SessionShown {
+    /// The credential or local user.
+    pub user: String,
+    /// The browser's address; `local` over a forwarded socket.
+    pub from: String,
+    /// The node at which it signed in.
+    pub node: String,
+    /// RFC 3339.
+    pub began: String,
 }

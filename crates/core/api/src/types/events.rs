@@ -16,6 +16,9 @@ pub struct EventQuery {
     /// Only this node's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+    /// Only about this group and its resources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     /// Only of this level or worse: `information`, `warning`, `error`, `critical`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,

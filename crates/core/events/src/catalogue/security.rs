@@ -85,4 +85,20 @@ catalogue! {
             with, or is missing.",
     remedy: "Look who has that address. A node of another cluster has wrong addresses in its \
              steadfast.toml; a member whose `data_dir` was replaced must be evicted and join again.";
+
+    20508 SignedIn "SIGNED_IN" Information {
+        /// who
+        by: String,
+        /// the browser's address
+        from: String,
+    } => "A browser at {from} signed in to the web console as {by}."
+    cause: "A link of `steadfast console` was opened, or an API token was typed in.",
+    remedy: "If you do not know the address: `steadfast credential revoke NAME`, or `steadfast session end-all`.";
+
+    20509 SessionsEnded "SESSIONS_ENDED" Information {
+        /// who asked
+        by: String,
+    } => "All sessions of the web console were ended by {by}."
+    cause: "`steadfast session end-all` was run, or its button in the console was pressed.",
+    remedy: "Nothing is wrong. `steadfast console` prints a link that signs in again.";
 }

@@ -80,6 +80,15 @@ impl fmt::Display for Actor {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Command {
+    /// Another command, refused if somebody has asked for a change since a revision. Since protocol 2.
+    IfUnchanged {
+        /// The revision that its author has seen.
+        revision: Revision,
+        /// The command.
+        command: Box<Command>,
+    },
+    /// Signs all browsers out. Since protocol 2.
+    EndSessions {},
     /// The first command of every cluster.
     Form {
         /// Its identity.
@@ -380,6 +389,9 @@ impl Command {
     pub fn since_version(&self) -> u32 {
         match self {
             Self::OwnAll { .. }
+            | Self::IfUnchanged { .. }
+            | Self::EndSessions {}
+            | Self::CreateCredential { role: Role::Viewer | Role::Operator, .. }
             | Self::SetAttribute { .. }
             | Self::AdmitWitness { .. }
             | Self::SetVotePlace { .. }
@@ -420,6 +432,11 @@ impl Command {
             Self::ConfirmDown { .. } => "confirm that a node is down",
             Self::SettleProfile { .. } => "settle a change of profile",
             Self::Evict { .. } => "evict a node",
+            Self::IfUnchanged { command, .. } => command.verb(),
+            Self::EndSessions {} => "end all sessions",
+            Self::CreateCredential { role: Role::Viewer | Role::Operator, .. } => {
+                "create a credential with this role"
+            }
             Self::CreateCredential { .. } => "create a credential",
             Self::RevokeCredential { .. } => "revoke a credential",
             Self::InstallBaseline { .. } => "install a baseline",

@@ -46,6 +46,9 @@ pub struct ClusterState {
     /// Credentials of administrators other than root on a node.
     #[serde(default)]
     pub credentials: BTreeMap<CredentialName, CredentialRecord>,
+    /// How often all sessions of browsers were ended. A session is good while this is what it began with.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub session_epoch: u64,
     /// What the administrator asked for. Shared, as its text is: a state is copied at every change.
     #[serde(default)]
     pub spec: Arc<ClusterSpec>,
@@ -305,12 +308,31 @@ pub struct TokenRecord {
     pub witness: bool,
 }
 
-/// The rights of a person or a program.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// The rights of a person or a program. Each role includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
+    /// Reads everything that holds no secret. Since protocol 2.
+    Viewer,
+    /// Also moves, starts and stops groups, and drains and repairs nodes. Since protocol 2.
+    Operator,
     /// Everything.
     Administrator,
+}
+
+impl Role {
+    /// All roles, the weakest first.
+    pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Administrator];
+
+    /// The word in commands and JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+            Self::Administrator => "administrator",
+        }
+    }
 }
 
 /// The kind of a credential.

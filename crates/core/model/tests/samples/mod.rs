@@ -262,6 +262,10 @@ impl Samples for Command {
         .into_iter()
         .chain(groups::commands())
         .chain(components::commands())
+        .chain([
+            Self::IfUnchanged { revision: model::Revision(7), command: Box::new(Self::EndSessions {}) },
+            Self::EndSessions {},
+        ])
         .collect()
     }
 }
@@ -431,6 +435,7 @@ impl Samples for WitnessBriefing {
 impl Samples for ClusterState {
     fn samples() -> Vec<Self> {
         let full = Self {
+            session_epoch: 0,
             cluster: ClusterRecord::samples().pop(),
             revision: Revision(42),
             requested: Revision(40),

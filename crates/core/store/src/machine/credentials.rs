@@ -28,13 +28,10 @@ pub(super) fn create(
         CredentialKind::Token { .. } => "token",
         CredentialKind::Certificate { .. } => "certificate",
     };
-    let role = match role {
-        Role::Administrator => "administrator",
-    };
     Ok(Accepted::changed(CredentialCreated {
         credential: name.clone(),
         kind: kind.to_owned(),
-        role: role.to_owned(),
+        role: role.as_str().to_owned(),
         expires,
         by: asked.by(),
     }))
@@ -45,4 +42,9 @@ pub(super) fn revoke(state: &mut ClusterState, asked: &Asked, name: &CredentialN
         return Err(Rejection::UnknownCredential { name: name.clone() });
     }
     Ok(Accepted::changed(CredentialRevoked { credential: name.clone(), by: asked.by() }))
+}
+
+pub(super) fn end_sessions(state: &mut ClusterState, asked: &Asked) -> Accepted {
+    state.session_epoch += 1;
+    Accepted::changed(events::SessionsEnded { by: asked.by() })
 }

@@ -23,17 +23,14 @@ pub(crate) struct Args {
     /// Say what would change, and change nothing; exit code 3 if something would
     #[arg(long)]
     dry_run: bool,
-    /// Only if nobody asked for a change since this revision
-    #[arg(long, value_name = "REVISION")]
-    if_revision: Option<u64>,
     #[command(flatten)]
     format: Format,
 }
 
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let (text, name) = files::read_declaration(&args.file)?;
-    let request = ApplyRequest { text, dry_run: args.dry_run, if_revision: args.if_revision };
-    let answer = match context.client()?.apply(&request).await {
+    let request = ApplyRequest { text, dry_run: args.dry_run, if_revision: context.if_revision() };
+    let answer = match context.client()?.if_revision(None).apply(&request).await {
         Ok(answer) => answer,
         Err(error) => return Err(refused(error, &name)),
     };

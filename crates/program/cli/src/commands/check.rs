@@ -6,12 +6,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::offline::{Given, Question};
 use crate::render::check::check;
-use planner::foresight::{Loss, Lost, failures, losses, pairs};
-use serde::Serialize;
-
-/// So many pairs are tried at most. With 32 nodes and 4,000 resources there are eight million, and these are
-/// all that have a whole node in them: some four minutes. Of 500 things that can fail, they are all.
-const PAIRS_MAX: usize = 150_000;
+use planner::resilience::{CheckResult, check_failures};
 
 /// Say which single failure would leave a group down
 ///
@@ -29,21 +24,6 @@ pub(crate) struct Args {
     pairs: bool,
     #[command(flatten)]
     format: Format,
-}
-
-/// What was tried, and what would be down.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct CheckResult {
-    /// How many single failures were tried.
-    pub(crate) tried: usize,
-    /// How many pairs of them there are,
-    pub(crate) pairs: usize,
-    /// and how many of those were tried.
-    pub(crate) pairs_tried: usize,
-    /// Groups that are down without any failure.
-    pub(crate) down_already: Vec<Lost>,
-    /// What would leave a group down.
-    pub(crate) losses: Vec<Loss>,
 }
 
 pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
@@ -70,24 +50,5 @@ pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, 
 
 /// Tries everything, and tells of the pairs how many of how many were tried.
 pub(crate) fn find(question: &Question, with_pairs: bool, tell: &mut dyn FnMut(usize, usize)) -> CheckResult {
-    let (spec, view) = (&question.spec, &question.view);
-    let plan = planner::plan(spec, view);
-    let nowhere = plan.report.groups.iter().filter(|one| one.places.is_empty());
-    let down_already =
-        nowhere.map(|one| Lost { group: one.group.clone(), reason: one.reason.clone() }).collect();
-    let all = failures(spec, view);
-    let each: Vec<_> = all.iter().map(|one| vec![one.clone()]).collect();
-    let mut found = CheckResult {
-        tried: all.len(),
-        down_already,
-        losses: losses(spec, view, &each),
-        ..CheckResult::default()
-    };
-    if with_pairs {
-        let of = (all.len() * all.len().saturating_sub(1) / 2).min(PAIRS_MAX);
-        let both = pairs(spec, view, &all, &found.losses, PAIRS_MAX, &mut |tried| tell(tried, of));
-        (found.pairs, found.pairs_tried) = (both.of, both.tried);
-        found.losses.extend(both.losses);
-    }
-    found
+    check_failures(&question.spec, &question.view, with_pairs, tell)
 }

@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::files::NewFiles;
 use crate::paint::clean;
 use crate::table::table;
+use api::client::{Client, ClientError};
 use api::{CredentialForm, CredentialMade, CredentialRequest, CredentialShown};
 use model::CredentialName;
 use std::path::PathBuf;
@@ -28,13 +29,17 @@ pub(crate) enum Command {
 
 /// Make a credential: an API token, or a client certificate
 ///
-/// Its holder is an administrator of the cluster. The secret is shown this once: a token on
+/// A viewer reads everything but the declarative file and the credentials. An operator also moves, starts and stops
+/// groups, and drains and repairs nodes. An administrator may do everything. The secret is shown this once: a token on
 /// standard output, or with --out as files that their owner alone can read.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     /// Its name
     #[arg(value_name = "NAME")]
     name: CredentialName,
+    /// The rights of its holder [default: administrator]
+    #[arg(long, value_name = "ROLE", value_parser = ["viewer", "operator", "administrator"])]
+    role: Option<String>,
     /// An API token; this is the default
     #[arg(long, conflicts_with = "certificate")]
     token: bool,
@@ -77,7 +82,10 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, Failure
     let files = args.out.as_ref().map(|dir| NewFiles::create(dir, &names)).transpose()?;
     let ttl_s = args.ttl.map(|ttl| ttl.as_secs());
     let name = args.name.to_string();
-    let made = client.credential_create(&CredentialRequest { name, form, ttl_s }).await?;
+    if args.role.as_ref().is_some_and(|role| role != "administrator") {
+        require_roles(&client).await?;
+    }
+    let made = client.credential_create(&CredentialRequest { role: args.role, name, form, ttl_s }).await?;
     let contents = contents(&made, form)?;
     let out = &mut *context.out;
     match files {
@@ -95,6 +103,16 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, Failure
     let expires = made.expires.map_or_else(|| "until it is revoked".to_owned(), |at| format!("until {at}"));
     out.say(&format!("{} is good {expires}", args.name));
     Ok(Exit::Done)
+}
+
+/// A node of the first release would ignore the role, and make an administrator. It knows no sessions either.
+async fn require_roles(client: &Client) -> Result<(), Failure> {
+    match client.sessions().await {
+        Err(ClientError::Problem(problem)) if problem.kind == api::ProblemKind::NotFound => {
+            Err(Failure::new("the node runs a version without roles").next("steadfast cluster upgrade"))
+        }
+        answer => Ok(answer.map(drop)?),
+    }
 }
 
 fn file_names(name: &CredentialName, form: CredentialForm) -> Vec<String> {

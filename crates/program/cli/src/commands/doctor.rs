@@ -1,8 +1,6 @@
 //! `steadfast doctor`: which known failures are here, by what they are recognised, and what mends them.
 
-mod facts;
 mod fix;
-mod report;
 
 use super::Format;
 use crate::context::Context;
@@ -10,10 +8,10 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::render::doctor as render;
 use ::articles::{Article, Diagnosis, Facts, diagnose};
+use ::doctor::facts::{self, Answers};
+use ::doctor::report::{self, Ran, Report};
 use api::client::{Client, ClientError};
 use api::{EventQuery, PlanInputsQuery, Status};
-use facts::Answers;
-use report::Report;
 
 /// Say which known failures are here, why, and what mends them
 ///
@@ -105,7 +103,7 @@ async fn ask(client: &Client, status: &Status, unseen: &mut Vec<String>) -> Answ
     }
     let inputs = client.plan_inputs(&PlanInputsQuery::default()).await;
     let inputs = inputs.map_err(|error| missing("what is wanted of groups", error.to_string())).ok();
-    Answers { events, components, inputs }
+    Answers { events, events_begin: None, components, inputs }
 }
 
 fn matching(facts: &Facts, only: Option<&'static Article>) -> Vec<Diagnosis> {
@@ -115,14 +113,9 @@ fn matching(facts: &Facts, only: Option<&'static Article>) -> Vec<Diagnosis> {
 }
 
 /// Prints what matches, and what was done about it.
-fn show(
-    found: &Examination,
-    ran: &[fix::Ran],
-    format: Format,
-    context: &mut Context<'_>,
-) -> Result<(), Failure> {
+fn show(found: &Examination, ran: &[Ran], format: Format, context: &mut Context<'_>) -> Result<(), Failure> {
     if format.json {
-        context.out.json(&Report::new(found, ran))?;
+        context.out.json(&Report::new(found.status.as_ref(), &found.matches, &found.unseen, ran))?;
     } else {
         let width = context.out.width();
         context.out.data(&render::matches(&found.matches, width))?;

@@ -25,6 +25,9 @@ pub(crate) struct Args {
     /// Only of this node
     #[arg(long, value_name = "NODE")]
     node: Option<NodeName>,
+    /// Only about this group and its resources
+    #[arg(long, value_name = "GROUP")]
+    group: Option<model::GroupName>,
     /// Only of this level or worse
     #[arg(long, value_name = "LEVEL", value_parser = LEVELS)]
     level: Option<String>,
@@ -42,6 +45,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     let query = EventQuery {
         since: args.since,
         id: args.id,
+        group: args.group.map(Into::into),
         node: args.node.map(Into::into),
         level: args.level,
         limit: args.limit,

@@ -1,11 +1,11 @@
 //! The output of `check`: the groups that would be down, and after which failure.
 
 use super::{facts, plan::premises, wrap};
-use crate::commands::check::CheckResult;
 use crate::offline::Question;
 use crate::paint::{Tone, clean, tone};
 use planner::foresight::{Loss, Lost};
 use planner::hypothesis::Hypothesis;
+use planner::resilience::CheckResult;
 
 /// What was found, for people.
 pub(crate) fn check(question: &Question, found: &CheckResult, width: Option<u16>) -> String {

@@ -9,8 +9,8 @@ use api::{Problem, ProblemKind};
 use axum::extract::FromRequestParts;
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
-use model::stored::{Actor, CredentialKind};
-use model::{CredentialName, Incarnation, NodeId, NodeName};
+use model::stored::{Actor, ClusterState, CredentialKind, Role};
+use model::{CredentialName, Incarnation, NodeId, NodeName, Timestamp};
 use node_data::clock;
 use node_runtime::Node;
 use peer_network::book::Holder;
@@ -40,6 +40,40 @@ pub enum Connection {
 #[derive(Debug, Clone)]
 pub struct Administrator(pub Actor);
 
+/// A caller with the role operator, or a stronger one.
+#[derive(Debug, Clone)]
+pub struct Operator(pub Actor);
+
+/// A caller with any role.
+#[derive(Debug, Clone)]
+pub struct Viewer(pub Actor);
+
+/// The present role of an actor; none if its credential was revoked or has expired.
+pub(crate) fn role_of(state: &ClusterState, now: Timestamp, actor: &Actor) -> Option<Role> {
+    match actor {
+        Actor::Credential(name) => state
+            .credentials
+            .get(name)
+            .filter(|it| it.expires.is_none_or(|expires| now < expires))
+            .map(|it| it.role),
+        Actor::Local { .. } => Some(Role::Administrator),
+        Actor::Node(_) => None,
+    }
+}
+
+/// Refuses an actor whose role is weaker than `needed`, with an event that names the request.
+pub(crate) fn require_role(node: &Node, actor: &Actor, needed: Role, request: &str) -> Result<(), Problem> {
+    let role = role_of(&node.state(), clock::wall(), actor);
+    if role >= Some(needed) {
+        return Ok(());
+    }
+    node.log.raise(events::CallerNotAuthorized { caller: actor.to_string(), request: request.to_owned() });
+    let (has, needed) = (role.map_or("none", Role::as_str), needed.as_str());
+    let text = format!("{actor} has the role {has}, and `{request}` needs the role {needed}");
+    Err(Problem::new(ProblemKind::Forbidden, text)
+        .next(format!("on a member: steadfast credential create NAME --role {needed}")))
+}
+
 /// A member, in the life of it that this node listens to.
 #[derive(Debug, Clone)]
 pub struct Peer {
@@ -61,19 +95,36 @@ fn connection(parts: &Parts) -> Result<Connection, Failed> {
     Ok(parts.extensions.get::<Connection>().cloned().ok_or_else(nobody)?)
 }
 
-impl FromRequestParts<Arc<Node>> for Administrator {
-    type Rejection = Failed;
-    async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, Failed> {
-        match connection(parts)? {
-            Connection::Local { uid } => local(node, uid, parts),
-            Connection::Tls { certificate, from } => remote(node, certificate.as_deref(), from, parts),
-        }
+fn authorized(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, Failed> {
+    let actor = match connection(parts)? {
+        Connection::Local { uid } => local(node, uid, parts)?,
+        Connection::Tls { certificate, from } => remote(node, certificate.as_deref(), from, parts)?,
+    };
+    require_role(node, &actor, needed, &format!("{} {}", parts.method, parts.uri.path()))?;
+    if let Some(place) = parts.extensions.get::<Arc<super::doors::Place>>() {
+        place.move_to_users();
     }
+    // Not before: the revision is no stranger's business.
+    node_runtime::expected_revision::check(&node.state())?;
+    Ok(actor)
 }
 
-fn local(node: &Node, uid: u32, parts: &Parts) -> Result<Administrator, Failed> {
+macro_rules! extract_by_role {
+    ($($role:ident),*) => { $(
+        impl FromRequestParts<Arc<Node>> for $role {
+            type Rejection = Failed;
+            async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, Failed> {
+                authorized(node, parts, Role::$role).map(Self)
+            }
+        }
+    )* };
+}
+
+extract_by_role!(Viewer, Operator, Administrator);
+
+fn local(node: &Node, uid: u32, parts: &Parts) -> Result<Actor, Failed> {
     if uid == 0 || uid == rustix::process::geteuid().as_raw() {
-        return Ok(Administrator(Actor::Local { node: node.name().clone(), uid }));
+        return Ok(Actor::Local { node: node.name().clone(), uid });
     }
     node.log.raise(events::CallerNotAuthorized {
         caller: format!("uid {uid} on the local socket"),
@@ -83,12 +134,7 @@ fn local(node: &Node, uid: u32, parts: &Parts) -> Result<Administrator, Failed> 
     Err(Problem::new(ProblemKind::Forbidden, text).next("sudo steadfast …").into())
 }
 
-fn remote(
-    node: &Node,
-    certificate: Option<&str>,
-    from: SocketAddr,
-    parts: &Parts,
-) -> Result<Administrator, Failed> {
+fn remote(node: &Node, certificate: Option<&str>, from: SocketAddr, parts: &Parts) -> Result<Actor, Failed> {
     let state = node.state();
     let now = clock::wall();
     let bearer = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
@@ -102,7 +148,7 @@ fn remote(
     });
     match found {
         Some((name, credential)) if credential.expires.is_none_or(|expires| now < expires) => {
-            Ok(Administrator(Actor::Credential(CredentialName::clone(name))))
+            Ok(Actor::Credential(CredentialName::clone(name)))
         }
         Some((name, _)) => Err(unauthenticated(node, from, &format!("credential {name} has expired"))),
         None if certificate.is_some_and(|shown| matches!(node.book.holder(shown), Holder::Member(..))) => {
@@ -119,7 +165,7 @@ fn remote(
     }
 }
 
-fn unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> Failed {
+pub(super) fn unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> Failed {
     static TOLD: std::sync::LazyLock<node_runtime::rate::PerSource> =
         std::sync::LazyLock::new(Default::default);
     if let Some(count) = TOLD.count(from.ip()) {

@@ -16,6 +16,9 @@ pub const MOST_STRANGERS: usize = 256;
 /// of hundreds of nodes that all come back at once.
 pub const MOST_FROM_MEMBERS: usize = 2_048;
 
+/// Places for callers who have shown a credential or a session. Further ones stay among the strangers.
+const MOST_USERS: usize = 1_024;
+
 /// The connections that have a place, oldest first; the task is absent until the connection is served.
 type Room = BTreeMap<u64, Option<AbortHandle>>;
 
@@ -24,6 +27,7 @@ struct Inside {
     next: u64,
     strangers: Room,
     from_members: Room,
+    users: Room,
 }
 
 /// The connections that are inside.
@@ -84,6 +88,17 @@ impl Place {
         let mut inside = self.doors.inside();
         inside.strangers.remove(&self.number);
         inside.from_members.remove(&self.number);
+        inside.users.remove(&self.number);
+    }
+
+    /// Keeps strangers from taking the place of a caller who has shown a credential or a session.
+    pub fn move_to_users(&self) {
+        let mut inside = self.doors.inside();
+        if inside.users.len() < MOST_USERS
+            && let Some(task) = inside.strangers.remove(&self.number)
+        {
+            inside.users.insert(self.number, task);
+        }
     }
 }
 
@@ -121,6 +136,16 @@ mod tests {
         let rest: Vec<_> = (0..MOST_STRANGERS).map(|_| sit(&doors, false, false)).collect();
         assert!(first.await.unwrap_err().is_cancelled());
         assert!(rest.iter().all(|task| !task.is_finished()) && !member.is_finished());
+    }
+
+    #[tokio::test]
+    async fn strangers_do_not_crowd_out_a_user() {
+        let doors = Doors::default();
+        let (place, user) = (doors.place(false), tokio::spawn(std::future::pending::<()>()));
+        doors.seat(place.number(), user.abort_handle());
+        place.move_to_users();
+        let mut strangers: Vec<_> = (0..=MOST_STRANGERS).map(|_| sit(&doors, false, false)).collect();
+        assert!(strangers.remove(0).await.unwrap_err().is_cancelled() && !user.is_finished());
     }
 
     #[tokio::test]

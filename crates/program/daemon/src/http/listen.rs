@@ -19,7 +19,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
 
 /// How long a client may take for its TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(3);
@@ -81,7 +82,8 @@ async fn accept(node: &Arc<Node>, router: &Router, doors: &Doors, listener: &Tcp
         let place = doors.place(from_member);
         let number = place.number();
         let (node2, router) = (node.clone(), router.clone());
-        let task = tokio::spawn(async move { connection(node2, router, stream, from, &place).await });
+        let task =
+            tokio::spawn(async move { connection(node2, router, stream, from, Arc::new(place)).await });
         if doors.seat(number, task.abort_handle())
             && let Some(count) = crowded.count(from.ip())
         {
@@ -92,11 +94,20 @@ async fn accept(node: &Arc<Node>, router: &Router, doors: &Doors, listener: &Tcp
     }
 }
 
-async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: SocketAddr, place: &Place) {
+async fn handshake(node: &Arc<Node>, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
+    let is_browser =
+        start.client_hello().server_name().is_none_or(|name| !name.ends_with(".steadfast.internal"));
+    let for_browser = if is_browser { super::console_certificate::current(node).await.ok() } else { None };
+    let listener =
+        for_browser.map_or_else(|| node.listener.borrow().clone(), |certificate| certificate.listener);
+    start.into_stream(listener).await
+}
+
+async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: SocketAddr, place: Arc<Place>) {
     let _ = stream.set_nodelay(true);
     notice_the_dead(&stream);
-    let acceptor = TlsAcceptor::from(node.listener.borrow().clone());
-    let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await else {
+    let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE, handshake(&node, stream)).await else {
         return;
     };
     let certificate =
@@ -106,7 +117,7 @@ async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: So
     if is_member {
         place.is_a_member_s();
     }
-    let service = super::service(router, Connection::Tls { certificate, from });
+    let service = super::service(router, Connection::Tls { certificate, from }, Some(place));
     let mut server = auto::Builder::new(TokioExecutor::new());
     // A member's connections wait, open, for its next call; anybody else's time for a request is limited.
     let head = (!is_member).then_some(HEAD);

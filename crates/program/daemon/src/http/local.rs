@@ -68,7 +68,7 @@ pub async fn run(listener: UnixListener, router: Router) {
 }
 
 async fn connection(stream: UnixStream, uid: u32, router: Router) {
-    let service = super::service(router, Connection::Local { uid });
+    let service = super::service(router, Connection::Local { uid }, None);
     let mut server = auto::Builder::new(TokioExecutor::new());
     server.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10));
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {

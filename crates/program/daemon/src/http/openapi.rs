@@ -1,10 +1,11 @@
 //! The description of the API, made from the routes themselves: nodes answer with the committed text of it.
 
 use super::routes::{
-    admin, apply, baseline, bundles, components, credentials, events, groups, nodes, plan, resources,
-    rollouts, status, third_vote, types,
+    admin, apply, assessment, baseline, bundles, components, credentials, events, groups, nodes, plan,
+    preview, resources, rollouts, sessions, status, third_vote, types,
 };
 use utoipa::OpenApi;
+use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -68,15 +69,40 @@ use utoipa::OpenApi;
         credentials::create,
         credentials::list,
         credentials::revoke,
+        sessions::list_sessions,
+        sessions::end_sessions,
+        preview::preview,
+        assessment::verdicts,
+        assessment::check,
+        assessment::diagnose,
+        assessment::changes,
+        status::metrics,
     )
 )]
 struct Api;
+
+/// The routes' own words, and `if_revision` for all that change something.
+fn document() -> utoipa::openapi::OpenApi {
+    let condition = ParameterBuilder::new()
+        .name("if_revision")
+        .parameter_in(ParameterIn::Query)
+        .description(Some("Refused with 409 if somebody has asked for a change since this revision."))
+        .schema(Some(<u64 as utoipa::PartialSchema>::schema()))
+        .build();
+    let mut document = Api::openapi();
+    for operation in
+        document.paths.paths.values_mut().flat_map(|path| [&mut path.post, &mut path.delete]).flatten()
+    {
+        operation.parameters.get_or_insert_default().push(condition.clone().into());
+    }
+    document
+}
 
 /// `UPDATE_GOLDEN=1` writes the document anew.
 #[test]
 fn the_committed_document_is_what_the_routes_say() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../core/api/openapi.json");
-    let said = Api::openapi().to_pretty_json().unwrap() + "\n";
+    let said = document().to_pretty_json().unwrap() + "\n";
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, &said).unwrap();
     }

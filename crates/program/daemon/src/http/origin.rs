@@ -6,26 +6,32 @@
 use super::caller::Connection;
 use super::problem::Failed;
 use api::{Problem, ProblemKind};
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use node_runtime::Node;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// What a browser says about the page that makes the request.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// Answers a request, or refuses it.
-pub(super) async fn check(request: Request, next: Next) -> Response {
+pub(super) async fn check(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let host = request.uri().authority().map(axum::http::uri::Authority::as_str);
     let host = host.or_else(|| text(headers, &header::HOST)).unwrap_or_default();
     let is_local = matches!(request.extensions().get(), Some(Connection::Local { .. }));
+    let is_browser = headers.contains_key(&FETCH_SITE) || headers.contains_key(header::ORIGIN);
     let problem = match is_foreign(request.method(), headers, host) {
         true => Some("a page of another site may change nothing here".to_owned()),
         false if is_local && !is_local_name(host) => {
             Some(format!("the local socket is not called `{host}`; use http://localhost"))
         }
+        false if !is_local && is_browser && !is_own_name(host, &node.config.console_names) => Some(format!(
+            "this node is not called `{host}`; use its address, or add the name to `console_names` in steadfast.toml"
+        )),
         false => None,
     };
     match problem {
@@ -55,13 +61,25 @@ fn is_foreign(method: &Method, headers: &HeaderMap, host: &str) -> bool {
 /// Whether a host can be the local socket. A name with a dot can be registered by anybody, and be pointed at the port that
 /// `ssh -L` has opened; a web page under it would then be of the same site.
 fn is_local_name(host: &str) -> bool {
-    let name = match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        Some((address, _)) => address,
-        None => host.rsplit_once(':').map_or(host, |(name, _)| name),
-    };
+    let name = without_port(host);
     !name.contains('.')
         || name == api::client::SERVER_NAME
         || name.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+}
+
+/// Whether a browser may call this node so. Any address will do, because NAT changes them and no DNS answer can.
+fn is_own_name(host: &str, names: &[String]) -> bool {
+    let name = without_port(host);
+    is_local_name(host)
+        || name.parse::<IpAddr>().is_ok()
+        || names.iter().any(|own| own.eq_ignore_ascii_case(name))
+}
+
+fn without_port(host: &str) -> &str {
+    match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((address, _)) => address,
+        None => host.rsplit_once(':').map_or(host, |(name, _)| name),
+    }
 }
 
 #[cfg(test)]

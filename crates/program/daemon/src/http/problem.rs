@@ -40,7 +40,8 @@ impl IntoResponse for Failed {
     fn into_response(self) -> Response {
         let status =
             StatusCode::from_u16(self.0.kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        (status, Json(self.0)).into_response()
+        // The console makes a page of the extension.
+        (status, axum::Extension(self.0.clone()), Json(self.0)).into_response()
     }
 }
 

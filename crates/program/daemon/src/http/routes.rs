@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub mod apply;
+pub mod assessment;
 pub mod baseline;
 pub mod bundles;
 pub mod components;
@@ -13,8 +14,10 @@ pub mod groups;
 pub mod nodes;
 mod peers;
 pub mod plan;
+pub mod preview;
 pub mod resources;
 pub mod rollouts;
+pub mod sessions;
 pub mod status;
 pub mod third_vote;
 pub mod types;
@@ -41,10 +44,13 @@ const LARGEST_JOIN: usize = 64 << 10;
 const LARGEST_PEER_MESSAGE: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 20);
 
 /// All routes.
-pub(super) fn all() -> Router<Arc<Node>> {
+pub(super) fn all(node: &Arc<Node>) -> Router<Arc<Node>> {
+    let api = administrators()
+        .merge(assessments())
+        .layer(axum::middleware::from_fn(super::if_revision::serve_with_condition));
     Router::new()
-        .merge(administrators().layer(DefaultBodyLimit::max(LARGEST_REQUEST)))
-        .merge(console::routes().layer(DefaultBodyLimit::max(LARGEST_FORM)))
+        .merge(api.layer(DefaultBodyLimit::max(LARGEST_REQUEST)))
+        .merge(console::routes(node).layer(DefaultBodyLimit::max(LARGEST_FORM)))
         .merge(members().layer(DefaultBodyLimit::max(LARGEST_PEER_MESSAGE)))
         .merge(
             Router::new()
@@ -55,8 +61,7 @@ pub(super) fn all() -> Router<Arc<Node>> {
 
 fn administrators() -> Router<Arc<Node>> {
     Router::new()
-        .route(paths::STATUS, get(status::status))
-        .route(paths::OPENAPI, get(status::openapi))
+        .route(paths::SESSIONS, get(sessions::list_sessions).delete(sessions::end_sessions))
         .route(paths::INIT, post(admin::init))
         .route(paths::JOIN, post(admin::join))
         .route(paths::UPGRADE, post(admin::upgrade))
@@ -101,6 +106,18 @@ fn administrators() -> Router<Arc<Node>> {
         .route(paths::BUNDLES_INSTALL, post(bundles::install))
         .route(paths::CREDENTIALS, post(credentials::create).get(credentials::list))
         .route("/v1/credentials/{name}", delete(credentials::revoke))
+}
+
+fn assessments() -> Router<Arc<Node>> {
+    Router::new()
+        .route(paths::PREVIEW, get(preview::preview))
+        .route(paths::VERDICTS, get(assessment::verdicts))
+        .route(paths::CHECK, get(assessment::check))
+        .route(paths::DOCTOR, get(assessment::diagnose))
+        .route(paths::CHANGES, get(assessment::changes))
+        .route(paths::METRICS, get(status::metrics))
+        .route(paths::STATUS, get(status::status))
+        .route(paths::OPENAPI, get(status::openapi))
 }
 
 fn members() -> Router<Arc<Node>> {

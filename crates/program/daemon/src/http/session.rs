@@ -1,23 +1,24 @@
 //! Sessions of browsers: who is signed in stands in a signed cookie, which every node of the cluster accepts.
 //!
-//! The key is derived from that of the cluster's authority, so nothing is stored. A session ends after some hours, and with
-//! the credential that it began with. Cookies know no ports: every service at the node's address is sent them. So a session
+//! The key is derived from that of the cluster's authority, so nothing is stored. A session ends after some hours, with
+//! the credential that it began with, and when all sessions are ended.
+//! Cookies know no ports: every service at the node's address is sent them. So a session
 //! is bound to the browser's address too.
 
-use super::caller::Connection;
+use super::caller::{Connection, role_of};
 use axum::http::header::COOKIE;
 use axum::http::{HeaderMap, HeaderValue};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::Timestamp;
-use model::stored::{Actor, ClusterState};
+use model::stored::{Actor, ClusterState, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long somebody stays signed in.
-const LIFE_MS: u64 = 12 * 3600 * 1000;
+pub(super) const LIFE_MS: u64 = 12 * 3600 * 1000;
 
 /// How long the code of a link is good.
 const CODE_LIFE: Duration = Duration::from_secs(120);
@@ -25,18 +26,109 @@ const CODE_LIFE: Duration = Duration::from_secs(120);
 /// More codes than that are not waited for.
 const CODES_MAX: usize = 64;
 
-/// The contents of a cookie.
-#[derive(Debug, Serialize, Deserialize)]
-struct Session {
-    actor: Actor,
+/// How long the code in a link to another node is good. Open pages renew theirs every minute.
+const HAND_OFF_MS: u64 = 30 * 60 * 1000;
+
+/// The contents of a cookie, or of the code in a link to another node.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(crate) actor: Actor,
     expires_ms: u64,
     /// The browser's address.
     from: String,
+    /// `session_epoch` of the database.
+    epoch: u64,
+    /// When its credential was made: a later one of the same name is another one.
+    credential_made: Option<Timestamp>,
+    /// Only in the code of a link: until when that can be exchanged for a cookie.
+    hand_off_until_ms: Option<u64>,
 }
 
 fn key(state: &ClusterState) -> Option<[u8; 32]> {
     let authority = state.cluster.as_ref()?.ca_key.expose_secret();
     Some(blake3::derive_key("steadfast: sessions of browsers", authority.as_bytes()))
+}
+
+fn credential_made(state: &ClusterState, actor: &Actor) -> Option<Timestamp> {
+    let Actor::Credential(name) = actor else { return None };
+    state.credentials.get(name).map(|credential| credential.created)
+}
+
+impl Session {
+    /// The session of somebody who has just signed in.
+    pub(super) fn begin(state: &ClusterState, now: Timestamp, actor: Actor, connection: &Connection) -> Self {
+        Self {
+            credential_made: credential_made(state, &actor),
+            actor,
+            expires_ms: now.unix_ms() + LIFE_MS,
+            from: address(connection),
+            epoch: state.session_epoch,
+            hand_off_until_ms: None,
+        }
+    }
+
+    /// The session in the cookie of a request, unless it has ended.
+    pub(super) fn from_cookie(
+        state: &ClusterState,
+        now: Timestamp,
+        headers: &HeaderMap,
+        connection: &Connection,
+    ) -> Option<Self> {
+        let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
+        let mut cookies = cookies.flat_map(|all| all.split(';')).filter_map(|one| one.trim().split_once('='));
+        let (_, value) = cookies.find(|(of, _)| *of == name(connection))?;
+        Self::unseal(state, now, value, connection).filter(|session| session.hand_off_until_ms.is_none())
+    }
+
+    /// The session that another node has handed off by a link.
+    pub(super) fn from_hand_off(
+        state: &ClusterState,
+        now: Timestamp,
+        code: &str,
+        connection: &Connection,
+    ) -> Option<Self> {
+        let mut session = Self::unseal(state, now, code, connection)?;
+        (now.unix_ms() < session.hand_off_until_ms.take()?).then_some(session)
+    }
+
+    /// The user's role; none once the session has ended.
+    pub(super) fn role(&self, state: &ClusterState, now: Timestamp) -> Option<Role> {
+        let is_open = now.unix_ms() < self.expires_ms
+            && self.epoch == state.session_epoch
+            && self.credential_made == credential_made(state, &self.actor);
+        role_of(state, now, &self.actor).filter(|_| is_open)
+    }
+
+    pub(super) fn cookie(&self, state: &ClusterState, connection: &Connection) -> Option<HeaderValue> {
+        HeaderValue::from_str(&format!(
+            "{}={}; {}",
+            name(connection),
+            self.seal(state)?,
+            attributes(connection)
+        ))
+        .ok()
+    }
+
+    /// A code that continues this session at another node, to which the browser sends no cookie of this one.
+    pub(super) fn hand_off_code(&self, state: &ClusterState, now: Timestamp) -> Option<String> {
+        let code = Self { hand_off_until_ms: Some(now.unix_ms() + HAND_OFF_MS), ..self.clone() }.seal(state);
+        code.filter(|_| self.from != LOCAL)
+    }
+
+    fn seal(&self, state: &ClusterState) -> Option<String> {
+        let contents = URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).ok()?);
+        Some(format!("{contents}.{}", blake3::keyed_hash(&key(state)?, contents.as_bytes())))
+    }
+
+    fn unseal(state: &ClusterState, now: Timestamp, text: &str, connection: &Connection) -> Option<Self> {
+        let (contents, seal) = text.rsplit_once('.')?;
+        // Hashes are compared in constant time.
+        if blake3::Hash::from_hex(seal).ok()? != blake3::keyed_hash(&key(state)?, contents.as_bytes()) {
+            return None;
+        }
+        let session: Self = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(contents).ok()?).ok()?;
+        (session.from == address(connection) && session.role(state, now).is_some()).then_some(session)
+    }
 }
 
 /// The cookie's name. Over the local socket, which `ssh -L` makes http://localhost, some browsers drop cookies that are for
@@ -48,9 +140,12 @@ fn name(connection: &Connection) -> &'static str {
     }
 }
 
-fn address(connection: &Connection) -> String {
+/// Stands for the address of a browser behind the local socket.
+const LOCAL: &str = "local";
+
+pub(super) fn address(connection: &Connection) -> String {
     match connection {
-        Connection::Local { .. } => "local".to_owned(),
+        Connection::Local { .. } => LOCAL.to_owned(),
         Connection::Tls { from, .. } => from.ip().to_string(),
     }
 }
@@ -62,51 +157,10 @@ fn attributes(connection: &Connection) -> &'static str {
     }
 }
 
-/// The cookie of somebody who has just signed in.
-pub(super) fn begin(
-    state: &ClusterState,
-    now: Timestamp,
-    actor: Actor,
-    connection: &Connection,
-) -> Option<HeaderValue> {
-    let session = Session { actor, expires_ms: now.unix_ms() + LIFE_MS, from: address(connection) };
-    let contents = URL_SAFE_NO_PAD.encode(serde_json::to_vec(&session).ok()?);
-    let seal = blake3::keyed_hash(&key(state)?, contents.as_bytes());
-    let cookie = format!("{}={contents}.{seal}; {}", name(connection), attributes(connection));
-    HeaderValue::from_str(&cookie).ok()
-}
-
 /// The cookie that ends a session in its browser.
 pub(super) fn end(connection: &Connection) -> HeaderValue {
     let cookie = format!("{}=; Max-Age=0; {}", name(connection), attributes(connection));
     HeaderValue::from_str(&cookie).unwrap_or(HeaderValue::from_static(""))
-}
-
-/// Who makes a request, if its cookie says so.
-pub(super) fn user(
-    state: &ClusterState,
-    now: Timestamp,
-    headers: &HeaderMap,
-    connection: &Connection,
-) -> Option<Actor> {
-    let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let mut cookies = cookies.flat_map(|all| all.split(';')).filter_map(|one| one.trim().split_once('='));
-    let (_, value) = cookies.find(|(of, _)| *of == name(connection))?;
-    let (contents, seal) = value.rsplit_once('.')?;
-    // Hashes are compared in constant time.
-    if blake3::Hash::from_hex(seal).ok()? != blake3::keyed_hash(&key(state)?, contents.as_bytes()) {
-        return None;
-    }
-    let session: Session = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(contents).ok()?).ok()?;
-    let is_good = match &session.actor {
-        Actor::Credential(name) => {
-            state.credentials.get(name).is_some_and(|known| known.expires.is_none_or(|expires| now < expires))
-        }
-        Actor::Local { .. } => true,
-        Actor::Node(_) => false,
-    };
-    let is_here = session.from == address(connection) && now.unix_ms() < session.expires_ms;
-    (is_good && is_here).then_some(session.actor)
 }
 
 /// The codes of links that `steadfast console` has printed. Each is good once.
@@ -137,7 +191,7 @@ impl Codes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::stored::{ClusterRecord, CredentialKind, CredentialRecord, Role};
+    use model::stored::{ClusterRecord, CredentialKind, CredentialRecord};
     use model::{ClusterId, CredentialName, Secret};
 
     fn state() -> ClusterState {
@@ -167,6 +221,51 @@ mod tests {
     fn headers(cookie: &HeaderValue) -> HeaderMap {
         let pair = cookie.to_str().unwrap().split(';').next().unwrap();
         [(COOKIE, HeaderValue::from_str(&format!("other=1; {pair}")).unwrap())].into_iter().collect()
+    }
+
+    fn begin(
+        state: &ClusterState,
+        now: Timestamp,
+        actor: Actor,
+        connection: &Connection,
+    ) -> Option<HeaderValue> {
+        Session::begin(state, now, actor, connection).cookie(state, connection)
+    }
+
+    fn user(
+        state: &ClusterState,
+        now: Timestamp,
+        headers: &HeaderMap,
+        connection: &Connection,
+    ) -> Option<Actor> {
+        Session::from_cookie(state, now, headers, connection).map(|session| session.actor)
+    }
+
+    #[test]
+    fn a_hand_off_is_short_lived_bound_to_its_browser_and_no_cookie() {
+        let (state, now, browser) = (state(), Timestamp::from_unix_ms(1_000), from("10.0.0.9:4000"));
+        let session = Session::begin(&state, now, Actor::Credential("alice".parse().unwrap()), &browser);
+        let code = session.hand_off_code(&state, now).unwrap();
+        assert_eq!(
+            Session::from_hand_off(&state, now, &code, &browser).unwrap().expires_ms,
+            session.expires_ms
+        );
+        assert!(Session::from_hand_off(&state, now, &code, &from("10.0.0.8:4000")).is_none());
+        assert!(
+            Session::from_hand_off(&state, Timestamp::from_unix_ms(1_000 + HAND_OFF_MS), &code, &browser)
+                .is_none()
+        );
+        let as_cookie = HeaderValue::from_str(&format!("__Host-steadfast={code}")).unwrap();
+        assert_eq!(user(&state, now, &headers(&as_cookie), &browser), None);
+    }
+
+    #[test]
+    fn a_new_credential_of_the_same_name_revives_no_session() {
+        let (mut state, now) = (state(), Timestamp::from_unix_ms(1_000));
+        let session =
+            Session::begin(&state, now, Actor::Credential("alice".parse().unwrap()), &from("10.0.0.9:4000"));
+        state.credentials.values_mut().for_each(|credential| credential.created = now);
+        assert_eq!(session.role(&state, now), None);
     }
 
     #[test]

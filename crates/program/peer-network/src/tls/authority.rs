@@ -6,6 +6,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
 };
+use std::time::Duration;
 
 /// A certificate and its key, PEM.
 #[derive(Debug, Clone)]
@@ -129,6 +130,26 @@ pub fn issue_client(authority: &Pair, name: &CredentialName) -> Result<Pair, Tls
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = named(name.as_str(), UNIT_CLIENT);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    Ok(Pair { certificate: sign(authority, params, &key)?, key: Secret::new(key.serialize_pem()) })
+}
+
+/// Makes a certificate for browsers with these DNS names and addresses, good from a day before `now` for 365 days.
+///
+/// # Errors
+/// [`TlsError::Certificate`].
+pub fn issue_console(
+    authority: &Pair,
+    node: &NodeName,
+    names: Vec<String>,
+    now: model::Timestamp,
+) -> Result<Pair, TlsError> {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let key = KeyPair::generate()?;
+    let mut params = CertificateParams::new(names)?;
+    params.distinguished_name = named(node.as_str(), "web console");
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now.unix_ms() / 1000) - DAY;
+    params.not_after = params.not_before + DAY * 365;
     Ok(Pair { certificate: sign(authority, params, &key)?, key: Secret::new(key.serialize_pem()) })
 }
 

@@ -2,6 +2,8 @@
 
 use super::{TlsError, certificate, private_key, provider};
 use model::Secret;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
@@ -14,19 +16,31 @@ use std::sync::Arc;
 /// # Errors
 /// [`TlsError`].
 pub fn member(certificate_pem: &str, key: &Secret, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
-    let authority = certificate(ca_pem)?;
+    with_chain(vec![certificate(certificate_pem)?, certificate(ca_pem)?], key.expose_secret(), ca_pem)
+}
+
+/// A member's listener for browsers: shows the chain and uses the key that `pem` holds.
+///
+/// # Errors
+/// [`TlsError`].
+pub fn console(pem: &str, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
+    with_chain(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?, pem, ca_pem)
+}
+
+fn with_chain(
+    chain: Vec<CertificateDer<'static>>,
+    key_pem: &str,
+    ca_pem: &str,
+) -> Result<Arc<ServerConfig>, TlsError> {
     let mut roots = RootCertStore::empty();
-    roots.add(authority.clone())?;
+    roots.add(certificate(ca_pem)?)?;
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider())
         .allow_unauthenticated()
         .build()?;
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(
-            vec![certificate(certificate_pem)?, authority],
-            private_key(key.expose_secret())?,
-        )?;
+        .with_single_cert(chain, private_key(key_pem)?)?;
     Ok(finish(config))
 }
 

@@ -1,8 +1,11 @@
 //! The web console, as a browser without script meets it: sign-in, pages, and changes by forms.
 
+mod chromium;
+mod roles;
+
 use super::witness::{FILE, online_on};
-use crate::e2e::cluster::Node;
 use crate::e2e::cluster::ask::{Answer, exchange, request};
+use crate::e2e::cluster::{Node, eventually};
 use std::os::unix::net::UnixStream;
 
 /// A browser: where it asks, and its cookie.
@@ -63,13 +66,13 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
     }
     assert_eq!(browser.send("GET", "/console/group/none", "").status, 404);
 
-    let preview = browser.get("/console/do/move/web?to=n2");
+    let preview = browser.get("/console/do?verb=move&subject=web&to=n2");
     assert!(preview.contains("steadfast group move web --to n2"), "{preview}");
     let revision = preview.split("name=\"revision\" value=\"").nth(1).and_then(|rest| rest.split('"').next());
-    let form = format!("revision={}&to=n2", revision.unwrap());
-    assert_eq!(browser.send("POST", "/console/do/move/web", &form).status, 303);
+    let form = format!("revision={}", revision.unwrap());
+    assert_eq!(browser.send("POST", "/console/do?verb=move&subject=web&to=n2", &form).status, 303);
     online_on(n1, n2);
-    let late = browser.send("POST", "/console/do/offline/web", &form);
+    let late = browser.send("POST", "/console/do?verb=offline&subject=web", &form);
     assert!(late.status == 409 && late.body.contains("Somebody has changed the cluster"), "{late:?}");
 
     // Every node knows the session; nobody else's browser has it, and the code is used up.
@@ -78,6 +81,12 @@ fn somebody_signs_in_by_a_link_moves_a_group_and_goes_on_at_another_node() {
     let mut other = Browser { node: n1, from: n2, cookie: browser.cookie.clone() };
     assert_eq!(other.send("GET", "/console/", "").status, 401);
     assert_eq!(other.sign_in(&code), 401);
+    assert!((0..10).any(|_| other.sign_in("guess") == 429), "attempts are not limited");
+
+    assert!(n1.ok("session list").contains("root on n1"));
+    n1.ok("session end-all");
+    eventually("the session has ended", || browser.send("GET", "/console/", "").status == 401);
+    assert!(!n1.ok("session list").contains("root on n1"));
 }
 
 #[test]
@@ -99,4 +108,74 @@ fn over_the_local_socket_a_browser_signs_in_too() {
     assert!(!cookie.contains("Secure"), "browsers drop such cookies on http://localhost: {cookie}");
     let headers = format!("cookie: {}\r\n", cookie.split(';').next().unwrap());
     assert_eq!(ask("GET", "/console/", &headers, "").status, 200);
+}
+
+#[test]
+fn bad_and_late_forms_are_refused_with_a_page_and_change_nothing() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    n1.apply(FILE).ok();
+    let mut browser = Browser { node: n1, from: n1, cookie: String::new() };
+    browser.sign_in(&code(n1));
+    let now = n1.status().revision;
+    let edit = "configuration/edit?section";
+    for (path, form, status, words) in [
+        (format!("{edit}=group"), format!(".revision={now}&name=web"), 400, "exists already"),
+        (format!("{edit}=group"), format!(".revision={now}&name=a+b"), 422, "value=\"a b\""),
+        (format!("{edit}=group&name=web"), format!(".revision={now}&priority=high"), 422, "priority"),
+        (format!("{edit}=group&name=web"), ".revision=1&priority=2".to_owned(), 409, "revision"),
+        (format!("{edit}=resource&group=none"), String::new(), 404, "no group none"),
+        (format!("{edit}=kernel"), String::new(), 400, "kernel"),
+        ("configuration/text".to_owned(), format!("revision={now}&text=%5Bclus"), 422, "[clus</textarea>"),
+        ("configuration/apply".to_owned(), format!("revision={now}&text=%25"), 400, "has no file"),
+        ("do?verb=evict&subject=n1".to_owned(), format!("revision={now}&typed=n2"), 409, "Type n1"),
+        ("do?verb=restart&subject=web".to_owned(), format!("revision={now}"), 400, "GROUP/RESOURCE"),
+        ("do?verb=set-third-vote&subject=x".to_owned(), format!("revision={now}"), 400, "quorum set"),
+        ("access/credential".to_owned(), "name=x&role=king&days=0".to_owned(), 400, "not a role"),
+    ] {
+        let answer = browser.send("POST", &format!("/console/{path}"), &form);
+        assert!(
+            answer.status == status && answer.body.contains(words) && answer.body.ends_with("</html>"),
+            "{path} {form}: {answer:?}"
+        );
+    }
+    assert_eq!(n1.ok("export"), FILE);
+}
+
+#[test]
+fn browsers_get_a_lasting_certificate_with_the_address_or_that_of_the_administrator() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    n1.write_file("/root/ca.pem", n1.identity().ca_certificate);
+    let is_trusted = |authority: &str| {
+        let script = "import socket, ssl, sys; ip = sys.argv[2].split(':')[0]; \
+                      ssl.create_default_context(cafile=sys.argv[1]).wrap_socket(socket.create_connection((ip, 7400)), server_hostname=ip)";
+        n1.host()
+            .command("python3")
+            .args(["-c", script, authority, &n1.address()])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    };
+    let restart = |lines: &str| {
+        n1.configure(&(n1.usual_config() + lines));
+        n1.stop();
+        n1.start();
+        cluster.settled(&[n1]);
+    };
+    assert!(is_trusted("/root/ca.pem"));
+    let fingerprint = n1.run("console").stderr;
+    restart("");
+    assert_eq!(n1.run("console").stderr, fingerprint);
+
+    restart("console_certificate = \"/root/own.pem\"\nconsole_names = [\"n1.example.org\"]\n");
+    n1.run("console").refused(&["/root/own.pem needs a certificate and its key"]);
+    let own = rcgen::generate_simple_self_signed([n1.host().ipv4(lab::Network::First).to_string()]).unwrap();
+    n1.write_file(
+        "/root/own.pem",
+        format!("{}{}", own.signing_key.serialize_pem(), own.cert.pem()).replace('\n', "\r\n"),
+    );
+    assert!(n1.ok("console").starts_with("https://n1.example.org:7400/"));
+    assert!(is_trusted("/root/own.pem") && !is_trusted("/root/ca.pem"));
 }

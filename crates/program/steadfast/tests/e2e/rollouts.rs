@@ -12,7 +12,7 @@ use std::process::{Child, Stdio};
 mod power;
 
 /// An installer that nobody can stop: the older library over the newer one.
-fn broken(node: Node<'_>) {
+pub(crate) fn broken(node: Node<'_>) {
     sh(
         node,
         &format!(

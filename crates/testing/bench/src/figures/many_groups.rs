@@ -108,7 +108,7 @@ fn online(status: &Status) -> usize {
     status.groups.iter().filter(|group| group.state == "online").count()
 }
 
-fn file(size: usize) -> String {
+pub(crate) fn file(size: usize) -> String {
     let mut text = "[cluster]\nname = \"bench\"\n".to_owned();
     for number in 0..size {
         // Writing into a text does not fail.

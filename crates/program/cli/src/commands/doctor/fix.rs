@@ -10,8 +10,8 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::render::doctor as render;
 use ::articles::Command;
+use ::doctor::report::Ran;
 use clap::Parser;
-use serde::Serialize;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -21,17 +21,6 @@ const SETTLED_MAX: Duration = Duration::from_secs(30);
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(500);
-
-/// A command that was run.
-#[derive(Debug, Clone, Serialize)]
-pub(super) struct Ran {
-    /// It, as a person would type it.
-    command: String,
-    /// What it exited with.
-    exit: u8,
-    /// For which article.
-    article: &'static str,
-}
 
 pub(super) async fn run(
     args: &Args,

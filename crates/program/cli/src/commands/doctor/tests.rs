@@ -48,7 +48,7 @@ fn option_pack() -> (Status, Answers) {
     let events = Events { events: vec![event("n2", 21010, &process)], silent: Vec::new() };
     let nodes = vec![node("n1", Vec::new()), node("n2", vec![older()]), node("n3", vec![older()])];
     let components = Components { baseline: Some(1), nodes, silent: Vec::new() };
-    (status, Answers { events: Some(events), components: Some(components), inputs: None })
+    (status, Answers { events_begin: None, events: Some(events), components: Some(components), inputs: None })
 }
 
 fn ids(found: &[Diagnosis]) -> Vec<&str> {

@@ -1,7 +1,7 @@
 //! Forming, joining, upgrading, tokens.
 
 use crate::http::body::{Body, parse};
-use crate::http::caller::{Administrator, Connection};
+use crate::http::caller::{Administrator, Connection, Viewer};
 use crate::http::problem::Answer;
 use crate::http::routes::apply::complete_declaration;
 use crate::http::session::Codes;
@@ -87,18 +87,23 @@ pub async fn force_quorum(
     responses((status = 200, body = ConsoleLink), (status = "default", body = Problem)))]
 pub async fn console_link(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Viewer(actor): Viewer,
     Extension(codes): Extension<Arc<Codes>>,
 ) -> Answer<ConsoleLink> {
     if node.state().cluster.is_none() {
         let text = "this node belongs to no cluster yet, and has no console";
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast init --name CLUSTER").into());
     }
+    let certificate = crate::http::console_certificate::current(&node).await;
+    let unusable = |text| {
+        Problem::new(ProblemKind::Conflict, text).next("correct the file, or remove `console_certificate`")
+    };
+    let fingerprint = certificate.map_err(unusable)?.fingerprint;
     let code = codes.make(actor);
-    let addresses = node.config.endpoints.iter();
+    let port = node.config.endpoints.first().map_or(0, |endpoint| endpoint.0.port());
+    let named = node.config.console_names.iter().map(|name| format!("{name}:{port}"));
+    let addresses = named.chain(node.config.endpoints.iter().map(ToString::to_string));
     let links = addresses.map(|address| format!("https://{address}/console/#{code}")).collect();
-    let own = node.id().and_then(|id| node.book.member(id));
-    let fingerprint = own.map(|own| own.certificate).unwrap_or_default();
     Ok(Json(ConsoleLink { links, fingerprint }))
 }
 

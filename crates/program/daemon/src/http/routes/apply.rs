@@ -131,7 +131,7 @@ impl Compared {
 }
 
 /// What `export` prints: the file that was applied, or, before the first, what a new cluster has.
-fn current_text(state: &ClusterState) -> String {
+pub(super) fn current_text(state: &ClusterState) -> String {
     match &state.cluster {
         Some(cluster) if state.declaration.is_empty() => declaration::starting_file(&cluster.name),
         _ => state.declaration.to_string(),

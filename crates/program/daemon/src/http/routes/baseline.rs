@@ -2,7 +2,7 @@
 
 use super::components::component;
 use crate::http::body::{Body, Query};
-use crate::http::caller::Administrator;
+use crate::http::caller::{Administrator, Viewer};
 use crate::http::problem::{Answer, Failed};
 use api::{
     BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineInstall, BaselineQuery, BaselineShown,
@@ -48,7 +48,7 @@ fn find(state: &ClusterState, wanted: Option<u64>) -> Result<(Arc<SignedBaseline
     responses((status = 200, body = BaselineShown), (status = "default", body = Problem)))]
 pub async fn show(
     State(node): State<Arc<Node>>,
-    _: Administrator,
+    _: Viewer,
     Query(query): Query<BaselineQuery>,
 ) -> Answer<BaselineShown> {
     let state = node.state();
@@ -122,7 +122,7 @@ fn summary(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Baseli
 
 /// The baselines that are kept, the oldest first.
 #[utoipa::path(get, path = "/v1/baseline/history", responses((status = 200, body = Vec<BaselineSummary>)))]
-pub async fn history(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<BaselineSummary>> {
+pub async fn history(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<BaselineSummary>> {
     let state = node.state();
     let read = |signed: &Arc<SignedBaseline>| Some(summary(&state, signed, &signed.baseline().ok()?));
     Ok(Json(state.baselines.iter().filter_map(read).collect()))
@@ -133,7 +133,7 @@ pub async fn history(State(node): State<Arc<Node>>, _: Administrator) -> Answer<
     responses((status = 200, body = BaselineDiff), (status = "default", body = Problem)))]
 pub async fn diff(
     State(node): State<Arc<Node>>,
-    _: Administrator,
+    _: Viewer,
     Query(query): Query<BaselineDiffQuery>,
 ) -> Answer<BaselineDiff> {
     let state = node.state();
@@ -192,7 +192,7 @@ pub async fn install(
 
 /// Who may sign baselines.
 #[utoipa::path(get, path = "/v1/baseline/signers", responses((status = 200, body = Vec<SignerShown>)))]
-pub async fn signers(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<SignerShown>> {
+pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<SignerShown>> {
     let shown = |(name, it): (&String, &model::stored::SignerRecord)| SignerShown {
         name: name.clone(),
         public_key: it.public_key.clone(),

@@ -1,7 +1,7 @@
 //! Components: what resources stand on, on every node.
 
 use crate::http::body::{Body, Query};
-use crate::http::caller::Administrator;
+use crate::http::caller::{Administrator, Viewer};
 use crate::http::problem::Answer;
 use api::{
     Changed, ComponentShown, Components, ComponentsQuery, FileShown, FindingShown, NodeComponents, Problem,
@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub async fn list(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
-    _: Administrator,
+    _: Viewer,
     Query(query): Query<ComponentsQuery>,
 ) -> Answer<Components> {
     let (nodes, silent) = cluster_inventories(&components, query.fresh == Some(true)).await;

@@ -31,6 +31,7 @@ pub async fn create(
     Body(request): Body<CredentialRequest>,
 ) -> Answer<CredentialMade> {
     let name: CredentialName = parse(&request.name)?;
+    let role = request.role.as_deref().map_or(Ok(Role::Administrator), parse_role)?;
     let expires = request.ttl_s.map(|seconds| clock::wall().plus(Duration::from_secs(seconds)));
     let state = node.state();
     let Some(cluster) = &state.cluster else {
@@ -62,8 +63,18 @@ pub async fn create(
             CredentialKind::Certificate { fingerprint }
         }
     };
-    node.write(actor, Command::CreateCredential { name, kind, role: Role::Administrator, expires }).await?;
+    let written = node.write(actor, Command::CreateCredential { name, kind, role, expires }).await?;
+    node.catch_up(written.revision).await;
     Ok(Json(made))
+}
+
+fn parse_role(text: &str) -> Result<Role, Problem> {
+    Role::ALL.into_iter().find(|role| role.as_str() == text).ok_or_else(|| {
+        Problem::new(
+            ProblemKind::BadRequest,
+            format!("`{text}` is not a role: expected viewer, operator or administrator"),
+        )
+    })
 }
 
 /// The credentials, without their secrets.
@@ -73,14 +84,13 @@ pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec
 }
 
 fn shown(name: &CredentialName, record: &CredentialRecord) -> CredentialShown {
-    let Role::Administrator = record.role;
     CredentialShown {
         name: name.to_string(),
         form: match record.kind {
             CredentialKind::Token { .. } => CredentialForm::Token,
             CredentialKind::Certificate { .. } => CredentialForm::Certificate,
         },
-        role: "administrator".to_owned(),
+        role: record.role.as_str().to_owned(),
         by: record.by.clone(),
         created: record.created.to_string(),
         expires: record.expires.map(|at| at.to_string()),

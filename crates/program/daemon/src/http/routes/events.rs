@@ -1,12 +1,14 @@
 //! Events, from every node.
 
 use crate::http::body::Query;
-use crate::http::caller::Administrator;
+use crate::http::caller::{Viewer, role_of};
+use crate::http::event_tails::EventTails;
 use crate::http::problem::{Answer, Failed};
+use crate::http::watcher::Watcher;
 use api::{EventQuery, Events, Problem, ProblemKind, Silent};
-use axum::Json;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::{Extension, Json};
 use events::Level;
 use futures::Stream;
 use model::desired::parse_duration;
@@ -31,7 +33,7 @@ const LOOK: Duration = Duration::from_millis(300);
 
 /// A query whose words were understood.
 #[derive(Debug, Clone)]
-struct EventFilter {
+pub(super) struct EventFilter {
     since: Option<Timestamp>,
     level: Option<Level>,
     query: EventQuery,
@@ -44,7 +46,7 @@ fn level(text: &str) -> Option<Level> {
 }
 
 impl EventFilter {
-    fn new(query: EventQuery) -> Result<Self, Problem> {
+    pub(super) fn new(query: EventQuery) -> Result<Self, Problem> {
         let bad = |text: String| Problem::new(ProblemKind::BadRequest, text);
         let since = match query.since.as_deref() {
             None => None,
@@ -69,10 +71,11 @@ impl EventFilter {
         Ok(Self { since, level, query })
     }
 
-    fn wants(&self, event: &EventRecord) -> bool {
+    pub(super) fn wants(&self, event: &EventRecord) -> bool {
         self.since.is_none_or(|since| event.time >= since)
             && self.query.id.is_none_or(|id| event.id == id)
             && self.query.node.as_ref().is_none_or(|node| event.node.as_str() == node)
+            && self.query.group.as_ref().is_none_or(|group| console::events::group_of(event) == Some(group))
             && self.level.is_none_or(|level| self::level(&event.level).is_some_and(|of| of >= level))
     }
 
@@ -82,7 +85,7 @@ impl EventFilter {
 }
 
 /// This node's own events.
-pub(super) fn own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
+pub(crate) fn own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
     let wanted = EventFilter::new(query)?;
     node.log
         .query(wanted.query.after.unwrap_or(0), wanted.limit(), |event| wanted.wants(event))
@@ -92,11 +95,12 @@ pub(super) fn own_events(node: &Node, query: EventQuery) -> Result<Vec<EventReco
 /// The events of all nodes that answer.
 #[utoipa::path(get, path = "/v1/events",
     params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
+        ("group" = Option<String>, Query),
         ("level" = Option<String>, Query), ("limit" = Option<u32>, Query), ("after" = Option<u64>, Query)),
     responses((status = 200, body = Events), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
-    _: Administrator,
+    _: Viewer,
     Query(query): Query<EventQuery>,
 ) -> Answer<Events> {
     Ok(Json(of_all_nodes(&node, query).await?))
@@ -121,7 +125,8 @@ pub(super) async fn of_all_nodes(node: &Node, query: EventQuery) -> Result<Event
         });
         for (name, answer) in futures::future::join_all(answers).await {
             match answer {
-                Ok(events) => all.extend(events),
+                // Nodes of the first release ignore `group`.
+                Ok(events) => all.extend(events.into_iter().filter(|event| wanted.wants(event))),
                 Err(error) => silent.push(Silent { node: name.to_string(), reason: error.to_string() }),
             }
         }
@@ -142,7 +147,8 @@ pub(super) async fn of_all_nodes(node: &Node, query: EventQuery) -> Result<Event
 /// Identifies an event about a change, which several nodes raise.
 type ChangeEventKey = (u64, u32, String);
 
-fn merge(mut events: Vec<EventRecord>, told: &mut BTreeSet<ChangeEventKey>) -> Vec<EventRecord> {
+/// Sorts by time, and keeps one event of those that several nodes raised about the same change.
+pub(crate) fn merge(mut events: Vec<EventRecord>, told: &mut BTreeSet<ChangeEventKey>) -> Vec<EventRecord> {
     events.sort_by(|a, b| (a.time, &a.node, a.seq).cmp(&(b.time, &b.node, b.seq)));
     events.retain(|event| {
         event.revision.is_none_or(|revision| told.insert((revision.0, event.id, event.text.clone())))
@@ -153,17 +159,21 @@ fn merge(mut events: Vec<EventRecord>, told: &mut BTreeSet<ChangeEventKey>) -> V
 /// New events as they come, from all nodes; those since `since` first, where it is given.
 #[utoipa::path(get, path = "/v1/events/stream",
     params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
+        ("group" = Option<String>, Query),
         ("level" = Option<String>, Query)),
     responses((status = 200, content_type = "text/event-stream"), (status = "default", body = Problem)))]
 pub async fn stream(
     State(node): State<Arc<Node>>,
-    _: Administrator,
+    Extension(watcher): Extension<Arc<Watcher>>,
+    Viewer(actor): Viewer,
     Query(query): Query<EventQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failed> {
     let wanted = EventFilter::new(query)?;
     let begun = clock::wall();
     let mut follower = Follower {
         node,
+        actor,
+        tails: watcher.tails.clone(),
         wanted,
         begun,
         seen: BTreeMap::new(),
@@ -174,7 +184,7 @@ pub async fn stream(
         follower.skip_what_was().await;
     }
     let stream = futures::stream::unfold(follower, |mut follower| async move {
-        let record = follower.next().await;
+        let record = follower.next().await?;
         let event = Event::default().json_data(&record).unwrap_or_default();
         Some((Ok(event), follower))
     });
@@ -184,6 +194,8 @@ pub async fn stream(
 /// Follows the events of all nodes, each from the last one seen of it.
 struct Follower {
     node: Arc<Node>,
+    actor: model::stored::Actor,
+    tails: EventTails,
     wanted: EventFilter,
     /// When following began: of a node that is met later, what is older is not news.
     begun: Timestamp,
@@ -207,11 +219,15 @@ impl Follower {
     ) -> Vec<(NodeName, Vec<EventRecord>)> {
         let name = self.node.name().clone();
         let mut answers = vec![(name.clone(), own_events(&self.node, query(&name)).unwrap_or_default())];
-        let others = self.node.others();
+        let (others, tails) = (self.node.others(), self.tails.current(&self.node).await);
         let asked = others.iter().filter(|other| self.node.is_up(other.id)).map(|other| {
             let query = query(&other.name);
             let node = self.node.clone();
+            let known = tails.get(&other.id).and_then(|tail| answer_from_tail(tail, &query));
             async move {
+                if let Some(events) = known {
+                    return (other.name.clone(), events);
+                }
                 let answer = node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, LIMIT).await;
                 (other.name.clone(), answer.unwrap_or_default())
             }
@@ -220,10 +236,12 @@ impl Follower {
         answers
     }
 
-    async fn next(&mut self) -> EventRecord {
+    /// The next event; none once the listener's credential has ended.
+    async fn next(&mut self) -> Option<EventRecord> {
         loop {
+            role_of(&self.node.state(), clock::wall(), &self.actor)?;
             if let Some(event) = self.ready.pop_front() {
-                return event;
+                return Some(event);
             }
             let seen = self.seen.clone();
             let since = Some(self.wanted.since.unwrap_or(self.begun).to_string());
@@ -251,4 +269,12 @@ impl Follower {
             }
         }
     }
+}
+
+/// The answer to a follower's query, if the shared tail of that node's log reaches back far enough.
+fn answer_from_tail(tail: &[Arc<EventRecord>], query: &EventQuery) -> Option<Vec<EventRecord>> {
+    let (after, filter, oldest) = (query.after?, EventFilter::new(query.clone()).ok()?, tail.first()?);
+    let is_covered = oldest.seq <= after + 1 || filter.since.is_some_and(|since| oldest.time < since);
+    let wanted = tail.iter().filter(|event| event.seq > after && filter.wants(event));
+    is_covered.then(|| wanted.map(|event| EventRecord::clone(event)).collect())
 }

@@ -1,7 +1,7 @@
 //! Requests about groups, and about the cluster as a whole.
 
 use crate::http::body::Body;
-use crate::http::caller::Administrator;
+use crate::http::caller::{Operator, Viewer};
 use crate::http::problem::Answer;
 use api::{Changed, GroupShown, MaintenanceRequest, MoveRequest, Problem, ProblemKind};
 use axum::Json;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The groups, and what runs of them where.
 #[utoipa::path(get, path = "/v1/groups",
     responses((status = 200, body = [GroupShown]), (status = "default", body = Problem)))]
-pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<GroupShown>> {
+pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<GroupShown>> {
     Ok(Json(node_runtime::status::groups::cluster_groups(&node).await.groups))
 }
 
@@ -26,7 +26,7 @@ pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn online(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     let group = existing_group(&node, &name)?;
@@ -52,7 +52,7 @@ pub(super) async fn try_again(node: &Node, actor: &Actor, group: &GroupName) -> 
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn offline(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     let group = existing_group(&node, &name)?;
@@ -68,7 +68,7 @@ pub async fn offline(
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn relocate(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(name): Path<String>,
     Body(request): Body<MoveRequest>,
 ) -> Answer<Changed> {
@@ -94,7 +94,7 @@ pub async fn relocate(
 }
 
 /// Where a group would be moved, or why it cannot be.
-fn destination(
+pub(super) fn destination(
     spec: &model::desired::ClusterSpec,
     view: &View,
     group: &GroupName,
@@ -129,7 +129,7 @@ fn destination(
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn maintenance(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(name): Path<String>,
     Body(request): Body<MaintenanceRequest>,
 ) -> Answer<Changed> {
@@ -147,7 +147,7 @@ pub async fn maintenance(
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn maintenance_of_all(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Body(request): Body<MaintenanceRequest>,
 ) -> Answer<Changed> {
     let text = match request.on {

@@ -1,6 +1,6 @@
 //! Nodes.
 
-use crate::http::caller::Administrator;
+use crate::http::caller::{Administrator, Operator, Viewer};
 use crate::http::problem::Answer;
 use api::{Changed, NodeShown, Problem, ProblemKind};
 use axum::Json;
@@ -13,18 +13,14 @@ use std::sync::Arc;
 
 /// The members.
 #[utoipa::path(get, path = "/v1/nodes", responses((status = 200, body = Vec<NodeShown>)))]
-pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<NodeShown>> {
+pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<NodeShown>> {
     Ok(Json(node_runtime::status::status(&node).await.nodes))
 }
 
 /// One member.
 #[utoipa::path(get, path = "/v1/nodes/{name}", params(("name" = String, Path)),
     responses((status = 200, body = NodeShown), (status = "default", body = Problem)))]
-pub async fn show(
-    State(node): State<Arc<Node>>,
-    _: Administrator,
-    Path(name): Path<String>,
-) -> Answer<NodeShown> {
+pub async fn show(State(node): State<Arc<Node>>, _: Viewer, Path(name): Path<String>) -> Answer<NodeShown> {
     let found = node_runtime::status::status(&node).await.nodes.into_iter().find(|shown| shown.name == name);
     Ok(Json(found.ok_or_else(|| unknown(name))?))
 }
@@ -49,7 +45,7 @@ pub async fn evict(
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn resume(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     intend(&node, actor, name, NodeIntent::Active, "is used").await
@@ -60,7 +56,7 @@ pub async fn resume(
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn drain(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     intend(&node, actor, name, NodeIntent::Draining, "is drained: what it has moves away").await
@@ -71,7 +67,7 @@ pub async fn drain(
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn pause(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     intend(&node, actor, name, NodeIntent::Paused, "is paused: it keeps what it has, and gets nothing more")
@@ -110,7 +106,7 @@ pub async fn confirm_down(
 /// A voter whose absence would leave the others without a majority is not evicted: its removal would
 /// need the very majority that it takes away, and nothing could be changed any more. Where there is no
 /// majority now, the write itself says so.
-fn can_be_spared(node: &Node, target: &NodeName) -> Result<(), Problem> {
+pub(super) fn can_be_spared(node: &Node, target: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let Some((id, _)) = state.member_named(target) else { return Ok(()) };
     let voters = node.standing().map(|standing| standing.voters).unwrap_or_default();

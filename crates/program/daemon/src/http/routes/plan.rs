@@ -1,7 +1,7 @@
 //! Plans: what would be done, what it is made of, and what was decided.
 
 use crate::http::body::Query;
-use crate::http::caller::Administrator;
+use crate::http::caller::{Viewer, role_of};
 use crate::http::problem::Answer;
 use api::{
     PlanInputs, PlanInputsQuery, PlanMade, PlanQuery, PlansMade, PlansQuery, Problem, ProblemKind, Silent,
@@ -31,7 +31,7 @@ const MOST: u32 = 10_000;
     responses((status = 200, body = Object), (status = "default", body = Problem)))]
 pub async fn plan(
     State(node): State<Arc<Node>>,
-    _: Administrator,
+    _: Viewer,
     Query(query): Query<PlanQuery>,
 ) -> Answer<serde_json::Value> {
     let mut inputs = leader_inputs(&node).await;
@@ -55,12 +55,20 @@ pub async fn plan(
     responses((status = 200, body = PlanInputs), (status = "default", body = Problem)))]
 pub async fn inputs(
     State(node): State<Arc<Node>>,
-    _: Administrator,
+    Viewer(actor): Viewer,
     Query(query): Query<PlanInputsQuery>,
 ) -> Answer<PlanInputs> {
-    let Some(seq) = query.at else { return Ok(Json(leader_inputs(&node).await)) };
+    let mut inputs = inputs_at(&node, query).await?;
+    if role_of(&node.state(), node_data::clock::wall(), &actor) < Some(model::stored::Role::Administrator) {
+        inputs.spec.remove_secrets();
+    }
+    Ok(inputs)
+}
+
+pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> Answer<PlanInputs> {
+    let Some(seq) = query.at else { return Ok(Json(leader_inputs(node).await)) };
     let other = query.node.as_deref().filter(|name| *name != node.name().as_str());
-    let Some(name) = other else { return Ok(Json(recorded(&node, seq)?)) };
+    let Some(name) = other else { return Ok(Json(recorded(node, seq)?)) };
     let others = node.others();
     let Some(other) = others.iter().find(|other| other.name.as_str() == name) else {
         let text = format!("no node named `{name}`");
@@ -82,7 +90,7 @@ pub async fn inputs(
     responses((status = 200, body = PlansMade), (status = "default", body = Problem)))]
 pub async fn list(
     State(node): State<Arc<Node>>,
-    _: Administrator,
+    _: Viewer,
     Query(query): Query<PlansQuery>,
 ) -> Answer<PlansMade> {
     let mut found = PlansMade { plans: made(&node, &query)?, silent: Vec::new() };
@@ -121,7 +129,7 @@ pub(super) fn recorded(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
 }
 
 /// The planner's input as this node has it now.
-pub(super) fn own_inputs(node: &Node) -> PlanInputs {
+pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
     let (reports, _) = node.leading.reports();
     let state = node.state();
     PlanInputs {
@@ -144,7 +152,7 @@ fn shares_power(node: &NodeName) -> String {
 }
 
 /// The planner's input as the leader has it now; as this node has it, if no leader answers.
-pub(super) async fn leader_inputs(node: &Node) -> PlanInputs {
+pub(crate) async fn leader_inputs(node: &Node) -> PlanInputs {
     let leader = node.quorum().leader.filter(|leader| Some(*leader) != node.id());
     if let Some(leader) = leader {
         let query = PlanInputsQuery::default();

@@ -1,7 +1,7 @@
 //! Requests about single resources.
 
 use crate::http::body::Body;
-use crate::http::caller::{Administrator, Peer};
+use crate::http::caller::{Operator, Peer};
 use crate::http::problem::Answer;
 use api::{Changed, Problem, ProblemKind, ResourceVerb};
 use axum::Json;
@@ -32,7 +32,7 @@ pub(super) struct ResourceRequest {
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn act(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path((group, resource, verb)): Path<(String, String, ResourceVerb)>,
 ) -> Answer<Changed> {
     let group = super::groups::existing_group(&node, &group)?;

@@ -1,7 +1,7 @@
 //! Rollouts: begun, looked at, paused, resumed and aborted.
 
 use crate::http::body::Body;
-use crate::http::caller::Administrator;
+use crate::http::caller::{Operator, Viewer, require_role};
 use crate::http::problem::Answer;
 use api::{Changed, Problem, ProblemKind, RolloutNode, RolloutRequest, RolloutShown, RolloutStarted};
 use axum::extract::{Path, State};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub async fn show(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
-    _: Administrator,
+    _: Viewer,
 ) -> Answer<Option<RolloutShown>> {
     let state = node.state();
     let Some(rollout) = &state.rollout else { return Ok(Json(None)) };
@@ -30,7 +30,7 @@ pub async fn show(
     Ok(Json(Some(shown(&state, rollout, at))))
 }
 
-fn shown(state: &ClusterState, rollout: &RolloutRecord, at: Option<String>) -> RolloutShown {
+pub(super) fn shown(state: &ClusterState, rollout: &RolloutRecord, at: Option<String>) -> RolloutShown {
     let (word, reason) = match &rollout.state {
         RolloutState::Running => ("running", None),
         RolloutState::Paused { by } => ("paused", Some(format!("by {by}"))),
@@ -75,13 +75,15 @@ fn differ(record: &NodeRecord) -> Option<u64> {
 #[utoipa::path(post, path = "/v1/rollout", request_body = RolloutRequest,
     responses((status = 200, body = RolloutStarted), (status = "default", body = Problem)))]
 pub async fn start(
+    State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Body(request): Body<RolloutRequest>,
 ) -> Answer<RolloutStarted> {
     let (target, purpose) = match &request.target {
         None => (None, RolloutPurpose::Repair),
         Some(install) => {
+            require_role(&node, &actor, model::stored::Role::Administrator, "baseline rollback")?;
             let signed = signed_baseline(&install.signed);
             let (signed, baseline) = check_signed(&components, &actor, signed, install.cluster_signs).await?;
             if !matches!(baseline.origin, BaselineOrigin::Rollback { .. }) {
@@ -102,7 +104,7 @@ pub async fn start(
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn control(
     State(node): State<Arc<Node>>,
-    Administrator(actor): Administrator,
+    Operator(actor): Operator,
     Path(verb): Path<String>,
 ) -> Answer<Changed> {
     let (control, text) = match verb.as_str() {

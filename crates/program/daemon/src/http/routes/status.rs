@@ -1,6 +1,6 @@
 //! Status, and the description of the API.
 
-use crate::http::caller::Administrator;
+use crate::http::caller::Viewer;
 use crate::http::problem::Answer;
 use api::{Alarm, Status};
 use axum::extract::State;
@@ -16,12 +16,32 @@ use std::sync::Arc;
 pub async fn status(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
-    _: Administrator,
+    _: Viewer,
 ) -> Answer<Status> {
-    let mut status = node_runtime::status::status(&node).await;
+    Ok(Json(with_baseline(node_runtime::status::status(&node).await, &components)))
+}
+
+/// Adds the baseline's generation and alarms.
+pub(crate) fn with_baseline(mut status: Status, components: &component_manager::Node) -> Status {
     status.baseline.generation = components.baseline_generation();
-    status.alarms.extend(baseline_alarms(&components));
-    Ok(Json(status))
+    status.alarms.extend(baseline_alarms(components));
+    status
+}
+
+/// Metrics in the text format of Prometheus.
+#[utoipa::path(get, path = "/metrics", responses((status = 200, content_type = "text/plain")))]
+pub async fn metrics(
+    State(node): State<Arc<Node>>,
+    Extension(components): Extension<component_manager::Node>,
+    _: Viewer,
+) -> Result<impl IntoResponse, crate::http::problem::Failed> {
+    let (status, state) =
+        (with_baseline(node_runtime::status::status(&node).await, &components), node.state());
+    let rollout = state.rollout.as_ref().map(|rollout| super::rollouts::shown(&state, rollout, None));
+    let text =
+        crate::http::compute::brief(move || console::metrics::exposition(&status, &state, rollout.as_ref()))
+            .await?;
+    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 
 /// Exceptions of the baseline that have expired, and groups for which no other node is ready.
@@ -45,6 +65,6 @@ fn baseline_alarms(components: &component_manager::Node) -> Vec<Alarm> {
 
 /// This document.
 #[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200)))]
-pub async fn openapi(_: Administrator) -> impl IntoResponse {
+pub async fn openapi(_: Viewer) -> impl IntoResponse {
     ([(CONTENT_TYPE, "application/json")], api::OPENAPI)
 }

@@ -1,7 +1,7 @@
 //! The third vote in a place that runs no code.
 
 use crate::http::body::Body;
-use crate::http::caller::{Administrator, Peer};
+use crate::http::caller::{Administrator, Peer, Viewer};
 use crate::http::problem::Answer;
 use api::{Changed, Problem, ThirdVoteRequest, ThirdVoteShown};
 use axum::Json;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The place with the third vote, asked now; `null`: no place has it.
 #[utoipa::path(get, path = "/v1/quorum/third-vote",
     responses((status = 200, body = Option<ThirdVoteShown>), (status = "default", body = Problem)))]
-pub async fn show(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Option<ThirdVoteShown>> {
+pub async fn show(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Option<ThirdVoteShown>> {
     Ok(Json(settings::show(&node).await))
 }
 

@@ -1,7 +1,7 @@
 //! Resource types: what every node can run.
 
 use crate::http::body::Query;
-use crate::http::caller::Administrator;
+use crate::http::caller::Viewer;
 use crate::http::problem::Answer;
 use api::{Problem, ProblemKind, Silent, TypeOnNode, TypeQuery, TypeShown, Types};
 use axum::Json;
@@ -19,11 +19,7 @@ use std::sync::Arc;
 /// The types of all nodes that answer.
 #[utoipa::path(get, path = "/v1/types", params(("described" = Option<bool>, Query)),
     responses((status = 200, body = Types), (status = "default", body = Problem)))]
-pub async fn list(
-    State(node): State<Arc<Node>>,
-    _: Administrator,
-    Query(query): Query<TypeQuery>,
-) -> Answer<Types> {
+pub async fn list(State(node): State<Arc<Node>>, _: Viewer, Query(query): Query<TypeQuery>) -> Answer<Types> {
     let mut found = everywhere(&node).await;
     if query.described == Some(true) {
         let described = std::mem::take(&mut found.types).into_iter().map(|shown| describe(&node, shown));
@@ -35,11 +31,7 @@ pub async fn list(
 /// One type.
 #[utoipa::path(get, path = "/v1/types/{name}", params(("name" = String, Path)),
     responses((status = 200, body = TypeShown), (status = "default", body = Problem)))]
-pub async fn show(
-    State(node): State<Arc<Node>>,
-    _: Administrator,
-    Path(name): Path<String>,
-) -> Answer<TypeShown> {
+pub async fn show(State(node): State<Arc<Node>>, _: Viewer, Path(name): Path<String>) -> Answer<TypeShown> {
     let found = everywhere(&node).await;
     let Some(shown) = found.types.into_iter().find(|shown| shown.name == name) else {
         let silent: Vec<_> = found.silent.iter().map(|silent| silent.node.as_str()).collect();

@@ -78,6 +78,7 @@ impl Node<'_> {
         let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
         let stream = self.within(|| TcpStream::connect(to)).unwrap();
         stream.set_read_timeout(Some(SILENCE)).unwrap();
+        stream.set_nodelay(true).unwrap();
         StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), stream)
     }
 }

@@ -1,14 +1,24 @@
 //! What `doctor --json` prints: a promise to scripts, as docs/contract.md describes it.
 
-use super::Examination;
-use super::fix::Ran;
-use ::articles::{Action, Article, Diagnosis, Evidence};
+use api::Status;
+use articles::{Action, Article, Diagnosis, Evidence};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+/// A command that was run.
+#[derive(Debug, Clone, Serialize)]
+pub struct Ran {
+    /// It, as a person would type it.
+    pub command: String,
+    /// What it exited with.
+    pub exit: u8,
+    /// For which article.
+    pub article: &'static str,
+}
+
 /// Everything that was found.
 #[derive(Serialize)]
-pub(super) struct Report<'a> {
+pub struct Report<'a> {
     /// The node that was asked; null: none answered.
     node: Option<&'a str>,
     /// When, by its clock.
@@ -32,7 +42,7 @@ struct Match<'a> {
 
 /// An article in a line.
 #[derive(Serialize)]
-pub(super) struct Listed {
+pub struct Listed {
     article: &'static str,
     title: &'static str,
     microsoft: Option<&'static str>,
@@ -57,13 +67,18 @@ struct Step {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(found: &'a Examination, ran: &'a [Ran]) -> Self {
-        let status = found.status.as_ref();
+    /// `status` is none if no node answered.
+    pub fn new(
+        status: Option<&'a Status>,
+        matches: &'a [Diagnosis],
+        unseen: &'a [String],
+        ran: &'a [Ran],
+    ) -> Self {
         Self {
             node: status.map(|status| status.node.as_str()),
             as_of: status.map(|status| status.as_of.as_str()),
-            matches: found.matches.iter().map(Match::new).collect(),
-            unseen: &found.unseen,
+            matches: matches.iter().map(Match::new).collect(),
+            unseen,
             ran,
         }
     }
@@ -81,7 +96,8 @@ impl<'a> Match<'a> {
 }
 
 impl Listed {
-    pub(super) fn new(article: &'static Article) -> Self {
+    /// The line of an article.
+    pub fn new(article: &'static Article) -> Self {
         let Article { id, title, microsoft, events, .. } = article;
         Self { article: id, title, microsoft: microsoft.as_deref(), events }
     }

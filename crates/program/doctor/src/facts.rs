@@ -1,29 +1,33 @@
 //! Turns a node's answers into facts for the rules of articles.
 
-use crate::render::word;
-use ::articles::{Fact, Facts, Kind};
 use api::client::ClientError;
-use api::{Components, Events, GroupShown, NodeShown, PlanInputs, Status};
+use api::{Components, Events, GroupShown, NodeShown, PlanInputs, Status, word};
+use articles::{Fact, Facts, Kind};
 use model::Timestamp;
 use model::stored::EventRecord;
 use std::collections::BTreeSet;
 
 /// So many events are looked at, the latest ones: as many as a node tells at once.
-pub(super) const EVENTS_MAX: u32 = 10_000;
+pub const EVENTS_MAX: u32 = 10_000;
 
 /// What was answered beside the status.
 #[derive(Debug, Default)]
-pub(super) struct Answers {
-    pub(super) events: Option<Events>,
-    pub(super) components: Option<Components>,
-    pub(super) inputs: Option<PlanInputs>,
+pub struct Answers {
+    /// The events of the last day.
+    pub events: Option<Events>,
+    /// Set if older events than this may be missing.
+    pub events_begin: Option<Timestamp>,
+    /// The components of all nodes.
+    pub components: Option<Components>,
+    /// The planner's input.
+    pub inputs: Option<PlanInputs>,
 }
 
 /// Everything that is known.
-pub(super) fn facts(status: &Status, answers: &Answers) -> Facts {
+pub fn facts(status: &Status, answers: &Answers) -> Facts {
     let now: Option<Timestamp> = status.as_of.parse().ok();
     let events = answers.events.as_ref().map_or(&[][..], |found| &found.events);
-    let past = Past { events, before: remembered(answers.events.as_ref(), now) };
+    let past = Past { events, before: answers.events_begin.or(remembered(answers.events.as_ref(), now)) };
     let mut all: Vec<Fact> = events.iter().map(event).collect();
     all.push(cluster(status));
     all.extend(status.alarms.iter().map(|alarm| {
@@ -41,7 +45,7 @@ pub(super) fn facts(status: &Status, answers: &Answers) -> Facts {
 }
 
 /// What is known when nobody answers: who was asked, and what happened there.
-pub(super) fn silence(error: &ClientError) -> Facts {
+pub fn silence(error: &ClientError) -> Facts {
     let fact = |place: &str, text: String| Fact::new(Kind::Silence, None, text).with("place", place);
     let all = match error {
         ClientError::Unreachable { tried } => {
@@ -178,8 +182,9 @@ fn components(found: &Components, past: &Past<'_>) -> Vec<Fact> {
                 |event: &EventRecord| event.node.as_str() == node.node && is(event, "path", &finding.what);
             let event = told.iter().filter_map(|id| past.latest(*id, is_it)).max_by_key(|event| event.time);
             let by = event.and_then(|event| field(event, "process"));
-            let by = by.map_or_else(String::new, |process| format!(" Changed by {process}."));
-            let fact = Fact::new(Kind::Finding, name, format!("{}{by}", finding.text))
+            let by = by.map_or_else(String::new, |process| format!(". Changed by {process}."));
+            let text = if by.is_empty() { &finding.text } else { finding.text.trim_end_matches('.') };
+            let fact = Fact::new(Kind::Finding, name, format!("{text}{by}"))
                 .with("class", &finding.class)
                 .with("file", &finding.what);
             all.push(fact.since(event.map(|event| event.time).or(past.before)));

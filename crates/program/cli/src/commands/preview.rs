@@ -1,0 +1,72 @@
+//! `steadfast preview`: the effect of a change, as the web console shows it.
+
+use super::Format;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::paint::clean;
+use crate::render::wrap;
+use api::verb::{VERBS, Verb};
+use api::{Intent, word};
+
+/// Say what a change would do, and print the command that makes it
+///
+/// Nothing is changed. The printed command has --if-revision, so it is refused if somebody else changes the cluster first.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The change, such as move, drain, confirm-down, evict, restart or maintenance-off
+    #[arg(value_parser = parse_verb)]
+    verb: Verb,
+    /// The group, GROUP/RESOURCE or node
+    subject: Option<String>,
+    /// The node to move to [default: the best one]
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    #[command(flatten)]
+    format: Format,
+}
+
+fn parse_verb(text: &str) -> Result<Verb, String> {
+    let verbs = || VERBS.iter().map(|entry| entry.verb);
+    let all = || verbs().map(word).collect::<Vec<_>>().join(", ");
+    verbs().find(|verb| word(verb) == text).ok_or_else(|| format!("expected one of {}", all()))
+}
+
+pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
+    let (subject, to) = (args.subject.unwrap_or_default(), args.to.unwrap_or_default());
+    let intent = Intent { verb: args.verb, subject, to, reason: String::new(), credentials: String::new() };
+    let preview = context.client()?.preview(&intent).await?;
+    if args.format.json {
+        context.out.json(&preview)?;
+        return Ok(Exit::Done);
+    }
+    if let Some(refusal) = &preview.refusal {
+        return Err(Failure::new(format!("it would be refused: {refusal}")).next("steadfast status"));
+    }
+    let mut lines = vec![format!("{}. {}", preview.title, preview.meaning)];
+    lines.extend(preview.groups.iter().map(|effect| format!("* {} {}", effect.group, effect.predicate())));
+    lines.extend(preview.groups.is_empty().then(|| "* no group moves or stops now".to_owned()));
+    lines.extend(preview.notes.iter().map(|note| format!("* {note}")));
+    let width = context.out.width();
+    let text: String = lines.iter().map(|line| wrap(&clean(line), width, 2) + "\n").collect();
+    context.out.data(&format!("{text}\n{} --if-revision {}\n", clean(&preview.command), preview.revision))?;
+    Ok(Exit::Done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser as _;
+
+    #[test]
+    fn the_command_of_every_verb_is_one_of_this_program() {
+        for entry in &VERBS {
+            let subject = if entry.verb == Verb::Waive { "/usr/lib/libweb.so" } else { "web" };
+            let reason = if entry.verb.needs_reason() { "--reason why" } else { "" };
+            let line =
+                format!("steadfast {} {reason} --if-revision 7", entry.command.replace("{subject}", subject));
+            let parsed = crate::args::Cli::try_parse_from(line.split_whitespace());
+            assert!(parsed.is_ok(), "{line}: {parsed:?}");
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! The fields of the forms: which keys of a section they edit, and the help for each.
+
+use api::ParameterShown;
+use declaration::Kind;
+use declaration::edit::{Section, Shape};
+use serde::Deserialize;
+
+/// The kind of section that a form edits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SectionKind {
+    /// `[cluster]`.
+    Cluster,
+    /// `[[node]]`.
+    Node,
+    /// `[[group]]`.
+    Group,
+    /// `[[group.resource]]`.
+    Resource,
+}
+
+/// The section that a form edits, as its address names it.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Target {
+    /// Its kind.
+    pub section: SectionKind,
+    /// The group of a resource.
+    #[serde(default)]
+    pub group: String,
+    /// Its name; empty for a new one.
+    #[serde(default)]
+    pub name: String,
+    /// The type of a resource.
+    #[serde(default, rename = "type")]
+    pub kind: String,
+}
+
+impl Target {
+    /// Whether the form adds the section.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.name.is_empty() && self.section != SectionKind::Cluster
+    }
+
+    /// The section of this kind with a name.
+    #[must_use]
+    pub fn section_named<'n>(&'n self, name: &'n str) -> Section<'n> {
+        match self.section {
+            SectionKind::Cluster => Section::Cluster,
+            SectionKind::Node => Section::Node(name),
+            SectionKind::Group => Section::Group(name),
+            SectionKind::Resource => Section::Resource(&self.group, name),
+        }
+    }
+}
+
+/// A field of a form.
+#[derive(Debug, Clone)]
+pub struct Field {
+    /// The key in the file; `parameters.NAME` for a parameter of an agent.
+    pub key: String,
+    /// The type of its value.
+    pub shape: Shape,
+    /// Its text.
+    pub value: String,
+    pub(super) help: String,
+    /// The only values, if there are few.
+    pub(super) choices: Vec<&'static str>,
+    pub(super) is_required: bool,
+}
+
+/// Key, shape, the choices with spaces between them, and help.
+type Row = (&'static str, Shape, &'static str, &'static str);
+
+const NAME: Row = ("name", Shape::Text, "", "Letters, digits and hyphens.");
+
+/// Keys of `[cluster]`.
+const CLUSTER: [Row; 3] = [
+    (
+        "profile",
+        Shape::Text,
+        "default fast patient",
+        "A silent node counts as lost after 1.4 s, 0.3 s or 10 s.",
+    ),
+    (
+        "when_none_ready",
+        Shape::Text,
+        "best_effort stay",
+        "Whether a group starts if no node has its validated components.",
+    ),
+    ("assume_pause_below", Shape::Text, "", "The longest pause of a virtual machine, such as `5s`."),
+];
+
+/// Keys of `[[node]]`.
+const NODE: [Row; 2] = [
+    ("fence", Shape::Lines, "", "The files of its fence devices, which root has written on the other nodes."),
+    ("failure_domain", Shape::Text, "", "The rack, room or hypervisor with which it fails."),
+];
+
+/// Keys of `[[group]]`.
+const GROUP: [Row; 9] = [
+    ("description", Shape::Text, "", "A line for people."),
+    ("preferred_owners", Shape::Names, "", "The nodes that it prefers, the best first."),
+    ("possible_owners", Shape::Names, "", "The only nodes that may run it. Default: all."),
+    (
+        "failback",
+        Shape::Text,
+        "",
+        "When it returns to a better node: `never`, `immediate`, or hours such as `22-04`.",
+    ),
+    ("priority", Shape::Literal, "", "Groups with a higher number choose their node first."),
+    ("runs_with", Shape::Names, "", "Groups that must run on the same node."),
+    ("never_with", Shape::Names, "", "Groups that must not run on the same node."),
+    ("start_after", Shape::Names, "", "Groups that must be online first; `a or b` is a choice."),
+    ("restarts", Shape::Text, "", "Restarts on its node before it moves. Default: `3 in 15m`."),
+];
+
+/// Keys of every `[[group.resource]]`.
+const RESOURCE: [Row; 5] = [
+    (
+        "depends_on",
+        Shape::Names,
+        "",
+        "Resources of its group that start first. Default: the disks and addresses.",
+    ),
+    ("on_fail", Shape::Text, "restart failover demote ignore stop block drain", "The reaction to a failure."),
+    ("optional", Shape::Literal, "true false", "Whether the group goes on without it."),
+    ("online_within", Shape::Text, "", "The time limit of its start. Default: `3m`."),
+    ("offline_within", Shape::Text, "", "The time limit of its stop. Default: `1m`."),
+];
+
+fn field(&(key, shape, choices, help): &Row) -> Field {
+    let choices = choices.split_whitespace().collect();
+    Field {
+        key: key.to_owned(),
+        shape,
+        value: String::new(),
+        help: help.to_owned(),
+        choices,
+        is_required: key == NAME.0,
+    }
+}
+
+fn help_with_default(help: &str, default: Option<&str>) -> String {
+    let default =
+        default.filter(|it| !it.is_empty()).map(|it| format!(" Default: `{it}`.")).unwrap_or_default();
+    format!("{}.{default}", help.trim_end_matches('.'))
+}
+
+fn built_in_field(parameter: &declaration::Parameter) -> Field {
+    let (shape, choices) = match parameter.kind {
+        Kind::Texts | Kind::Variables | Kind::Command => (Shape::Lines, Vec::new()),
+        Kind::Number { .. } => (Shape::Literal, Vec::new()),
+        Kind::Flag => (Shape::Literal, vec!["true", "false"]),
+        Kind::OneOf { words } => (Shape::Text, words.to_vec()),
+        _ => (Shape::Text, Vec::new()),
+    };
+    let help = help_with_default(parameter.description, parameter.default);
+    Field {
+        key: parameter.name.to_owned(),
+        shape,
+        value: String::new(),
+        help,
+        choices,
+        is_required: parameter.required,
+    }
+}
+
+fn agent_field(parameter: &ParameterShown) -> Field {
+    let help = help_with_default(&parameter.summary, parameter.default.as_deref());
+    let is_required = parameter.required && parameter.default.is_none();
+    Field { key: format!("parameters.{}", parameter.name), help, is_required, ..field(&NAME) }
+}
+
+/// The empty fields of a form. `described` are the parameters of an agent or a plug-in.
+#[must_use]
+pub fn fields(target: &Target, described: &[ParameterShown]) -> Vec<Field> {
+    let mut fields: Vec<Field> = target.is_new().then(|| field(&NAME)).into_iter().collect();
+    match declaration::resource_type(&target.kind) {
+        Some(built_in) => fields.extend(built_in.parameters.iter().map(built_in_field)),
+        None => fields.extend(described.iter().filter(|it| it.replaced_by.is_none()).map(agent_field)),
+    }
+    let rows: &[Row] = match target.section {
+        SectionKind::Cluster => &CLUSTER,
+        SectionKind::Node => &NODE,
+        SectionKind::Group => &GROUP,
+        SectionKind::Resource => &RESOURCE,
+    };
+    fields.extend(rows.iter().map(field));
+    fields
+}

@@ -1,0 +1,143 @@
+//! The forms that edit one section of the file, or its whole text. Each is sent to its own address.
+
+use super::fields::{Field, SectionKind, Target};
+use crate::frame::{Frame, Section, card, notice, refusal, table};
+use crate::marks::Mark;
+use crate::words::{address, prose};
+use api::{Diagnostic, Problem};
+use declaration::edit::Shape;
+use maud::{Markup, html};
+
+/// Fields that are always open. Further ones are folded unless they are required or set.
+const OPEN_FIELDS: usize = 4;
+
+/// The first step to a new resource: its type. `installed` are the types that the nodes have.
+#[must_use]
+pub fn type_choice(frame: &Frame, group: &str, installed: &[String]) -> Markup {
+    let built_in = declaration::types().iter().map(|kind| {
+        let query = [("section", "resource"), ("group", group), ("type", kind.name)];
+        vec![
+            html! { a href=(address("/console/configuration/edit", &query)) { (kind.name) } },
+            prose(kind.summary),
+        ]
+    });
+    let main = html! {
+        h1 { "Add a resource to " (group) }
+        (card("Built-in types", &table(&["Type", "Purpose"], built_in)))
+        (card("An agent, a systemd unit or a plug-in", &html! {
+            form .search method="get" {
+                input type="hidden" name="section" value="resource";
+                input type="hidden" name="group" value=(group);
+                label { "Type " input name="type" list="types" size="30" required; }
+                datalist #types { @for name in installed { option value=(name) {} } }
+                button type="submit" { "Go on" }
+            }
+            p .quiet { "For example " code { "ocf:heartbeat:pgsql" } " or " code { "systemd:nginx" } "." }
+        }))
+    };
+    frame.still_page(Some(Section::Configuration), "Add a resource", &main)
+}
+
+/// The form of a section. `problem` is the reason for which it was just refused.
+#[must_use]
+pub fn section_form(
+    frame: &Frame,
+    target: &Target,
+    fields: &[Field],
+    revision: u64,
+    problem: Option<&Problem>,
+) -> Markup {
+    let Target { group, name, kind, .. } = target;
+    let title = match (target.section, target.is_new()) {
+        (SectionKind::Cluster, _) => "Cluster settings".to_owned(),
+        (SectionKind::Node, _) => format!("Change node {name}"),
+        (SectionKind::Group, true) => "Add a group".to_owned(),
+        (SectionKind::Group, false) => format!("Change group {name}"),
+        (SectionKind::Resource, true) => format!("Add a resource of type {kind} to {group}"),
+        (SectionKind::Resource, false) => format!("Change {group}/{name}"),
+    };
+    let is_open = |(index, field): &(usize, &Field)| {
+        *index < OPEN_FIELDS || field.is_required || !field.value.is_empty()
+    };
+    let (open, folded): (Vec<_>, Vec<_>) = fields.iter().enumerate().partition(is_open);
+    let main = html! {
+        h1 { (title) }
+        p .lead { "An empty field keeps its default." }
+        (mistakes(problem))
+        form method="post" {
+            input type="hidden" name=".revision" value=(revision);
+            div .card {
+                @for (index, field) in open { (input(index, field)) }
+                @if !folded.is_empty() { details { summary { "More settings" } @for (index, field) in folded { (input(index, field)) } } }
+            }
+            div .confirm {
+                button .primary type="submit" { "Review the change…" }
+                @if !target.is_new() && matches!(target.section, SectionKind::Group | SectionKind::Resource) {
+                    button type="submit" name=".remove" value="true" formnovalidate { "Remove " (name) "…" }
+                }
+                a href="/console/configuration" { "Cancel" }
+            }
+        }
+    };
+    frame.still_page(Some(Section::Configuration), &title, &main)
+}
+
+fn input(index: usize, field: &Field) -> Markup {
+    let Field { key, value, is_required, .. } = field;
+    let (id, help) = (format!("field-{index}"), format!("help-{index}"));
+    html! {
+        div .field {
+            label for=(id) { (key.trim_start_matches("parameters.")) @if *is_required { " " span .tag { "required" } } }
+            @if field.shape == Shape::Lines || value.contains('\n') {
+                textarea id=(id) name=(key) rows="3" required[*is_required] aria-describedby=(help) spellcheck="false" { (value) }
+            } @else if !field.choices.is_empty() && (value.is_empty() || field.choices.contains(&value.as_str())) {
+                select id=(id) name=(key) required[*is_required] aria-describedby=(help) {
+                    option value="" { "not set" }
+                    @for choice in &field.choices { option selected[choice == value] { (choice) } }
+                }
+            } @else {
+                input id=(id) name=(key) value=(value) required[*is_required] aria-describedby=(help) autocomplete="off";
+            }
+            span .quiet id=(help) {
+                (prose(&field.help))
+                @match field.shape { Shape::Lines => " One on each line.", Shape::Names => " Separated by commas.", _ => {} }
+            }
+        }
+    }
+}
+
+/// The form of the whole text.
+#[must_use]
+pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Problem>) -> Markup {
+    let main = html! {
+        h1 { label for="text" { "The declarative file" } }
+        p .lead { "The same text as " code { "steadfast export" } " prints." }
+        (mistakes(problem))
+        form method="post" action="/console/configuration/text" {
+            input type="hidden" name="revision" value=(revision);
+            // Browsers drop the first line break of a text area.
+            textarea #text name="text" rows="24" spellcheck="false" { "\n" (text) }
+            div .confirm {
+                @if frame.has_quorum { button .primary type="submit" { "Review the change…" } }
+                a href="/console/configuration" { "Cancel" }
+            }
+        }
+    };
+    frame.still_page(Some(Section::Configuration), "The declarative file", &main)
+}
+
+fn mistakes(problem: Option<&Problem>) -> Markup {
+    html! { @match problem {
+        Some(problem) if problem.diagnostics.is_empty() => (refusal(problem)),
+        Some(problem) => div role="alert" { (diagnostics(Mark::Bad, &problem.diagnostics)) },
+        None => {}
+    } }
+}
+
+/// Errors or warnings, each with its line.
+pub(super) fn diagnostics(mark: Mark, all: &[Diagnostic]) -> Markup {
+    html! { @for it in all.iter().take(20) {
+        @let suggestion = it.suggestion.as_ref().map(|text| format!("\nSuggestion: {text}")).unwrap_or_default();
+        (notice(mark, &it.message, &format!("Line {}: `{}`{suggestion}", it.line, it.source_line), &html! {}))
+    } }
+}

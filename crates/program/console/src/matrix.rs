@@ -1,0 +1,183 @@
+//! The table of groups and nodes: where each group runs, and the part of every other node.
+
+use crate::Snapshot;
+use crate::frame::{Frame, name_link};
+use crate::marks::Mark;
+use crate::what_if::address_with;
+use crate::words::{at_most, list, node_state, protection};
+use api::verb::Verb;
+use api::{GroupShown, NodeShown, NodeState, UpDown};
+use maud::{Markup, html};
+use planner::verdicts::{GroupVerdicts, NodeVerdict, Part};
+
+/// More nodes do not fit beside each other: then the columns are the parts that nodes play.
+const COLUMNS_MAX: usize = 8;
+
+const PARTS: [(Part, &str); 4] = [
+    (Part::Has, "Runs on"),
+    (Part::TakesOver, "Takes over"),
+    (Part::Ready, "Also ready"),
+    (Part::NotReady, "Not ready"),
+];
+
+/// The table. `supposed` are the failures under which the snapshot holds; with any, there are no buttons.
+pub(crate) fn matrix(
+    frame: &Frame,
+    snapshot: &Snapshot,
+    verdicts: &[GroupVerdicts],
+    supposed: &[String],
+) -> Markup {
+    let (nodes, is_real) = (&snapshot.status.nodes, supposed.is_empty());
+    let group_of = |of: &GroupVerdicts| snapshot.status.groups.iter().find(|it| it.name == of.group.as_str());
+    html! {
+        @if nodes.len() > COLUMNS_MAX {
+            ul .nodes { @for node in nodes { li { (node_heading(frame, snapshot, node, supposed)) } } }
+        }
+        div .scroll { table .groups .dense[nodes.len() > 4] {
+            thead { tr {
+                th scope="col" { "Group" }
+                @if nodes.len() > COLUMNS_MAX { @for (_, heading) in PARTS { th scope="col" { (heading) } } } @else {
+                    @for node in nodes {
+                        th .node .lost[node.state == NodeState::Down] scope="col" { (node_heading(frame, snapshot, node, supposed)) }
+                    }
+                }
+                @if is_real { th scope="col" { "A takeover waits" } th scope="col" { span .unseen { "Change" } } }
+            } }
+            tbody { @for (group, of) in verdicts.iter().filter_map(|of| Some((group_of(of)?, of))) {
+                tr id={ "group-" (group.name) } {
+                    th scope="row" { (group_heading(snapshot, group)) }
+                    @if nodes.len() > COLUMNS_MAX { @for (part, heading) in PARTS { (part_cell(of, part, heading)) } }
+                    @else { @for verdict in &of.nodes { (node_cell(snapshot, group, verdict)) } }
+                    @if is_real {
+                        td data-label="Takeover" { @if snapshot.inputs.leads { (takeover_wait(group)) } }
+                        td .buttons {
+                            @if snapshot.is_wanted_offline(group) { (frame.button(Verb::Online, &group.name, "Start")) }
+                            @else { (frame.button(Verb::Move, &group.name, "Move")) }
+                        }
+                    }
+                }
+            } }
+        } }
+    }
+}
+
+fn group_heading(snapshot: &Snapshot, group: &GroupShown) -> Markup {
+    let resources: Vec<&str> = group.resources.iter().map(|one| one.name.as_str()).collect();
+    html! {
+        (name_link("group", &group.name)) " "
+        @if snapshot.is_wanted_offline(group) { span .tag { "stopped" } }
+        @else if ["offline", "failed", "partial"].contains(&group.state.as_str()) { (Mark::Bad.state("down")) }
+        @if snapshot.group_view(group).is_some_and(|it| it.maintenance) { " " span .tag { "maintenance" } }
+        span .quiet { (resources.join(", ")) }
+    }
+}
+
+fn takeover_wait(group: &GroupShown) -> Markup {
+    html! {
+        @match (group.takeover_bound_ms, &group.if_lost) {
+            (Some(ms), _) => {
+                @let bound = at_most(ms);
+                @match bound.strip_suffix(" at most") { Some(time) => { strong { (time) } " at most" } None => (bound) }
+                span .quiet { (protection(group)) }
+            }
+            (None, Some(lost)) if lost.fenced => { "for its " strong { "fence device" } }
+            (None, _) => { @if group.owner.is_some() { "for " strong { "a person" } } }
+        }
+    }
+}
+
+fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeShown, supposed: &[String]) -> Markup {
+    let (all, up) = (node.networks.len(), node.networks.iter().filter(|it| it.state == UpDown::Up).count());
+    let (mark, state) = match node.state {
+        NodeState::Up if up < all => (Mark::Warning, format!("up, {up} of {all} networks")),
+        NodeState::Up if all > 1 => (Mark::Good, format!("up, {all} networks")),
+        NodeState::Up => (Mark::Good, "up".to_owned()),
+        NodeState::Down if !frame.has_quorum => (Mark::Bad, "not heard".to_owned()),
+        NodeState::Down | NodeState::Isolated => (Mark::Bad, node_state(node.state).to_owned()),
+        other => (Mark::Warning, node_state(other).to_owned()),
+    };
+    let question = if supposed.is_empty() { "What if it fails?" } else { "And this one too?" };
+    html! {
+        (name_link("node", &node.name))
+        @if snapshot.status.leader.as_ref() == Some(&node.name) { " " span .tag { "leads" } }
+        span .quiet { (mark.shape()) (state) }
+        span .links {
+            @if mark != Mark::Bad { a href=(address_with(supposed, &format!("node:{}=down", node.name))) { (question) } }
+            @if supposed.is_empty() { @match node.state {
+                NodeState::Up => (frame.button(Verb::Drain, &node.name, "Drain")),
+                NodeState::Paused | NodeState::Draining => (frame.button(Verb::Resume, &node.name, "Resume")),
+                NodeState::Down => (frame.button(Verb::ConfirmDown, &node.name, "It is off")),
+                _ => {}
+            } }
+        }
+    }
+}
+
+fn is_down(snapshot: &Snapshot, verdict: &NodeVerdict) -> bool {
+    snapshot
+        .status
+        .nodes
+        .iter()
+        .any(|node| node.name == verdict.node.as_str() && node.state == NodeState::Down)
+}
+
+/// The part of a node, as a mark and in words.
+pub(crate) fn part_words(
+    snapshot: &Snapshot,
+    group: &GroupShown,
+    verdict: &NodeVerdict,
+) -> (Mark, &'static str) {
+    let owns =
+        group.owner.iter().flat_map(|owners| owners.split(", ")).any(|owner| owner == verdict.node.as_str());
+    let is_own = verdict.node.as_str() == snapshot.status.node;
+    let mut copies = snapshot.group_view(group).into_iter().flat_map(|known| &known.copies);
+    match (verdict.part, group.state.as_str()) {
+        _ if !snapshot.inputs.leads && !is_own => {
+            (Mark::Nothing, if owns { "last known here" } else { "unknown" })
+        }
+        _ if is_down(snapshot, verdict) => {
+            if owns {
+                (Mark::Bad, "ran here")
+            } else {
+                (Mark::Nothing, "lost")
+            }
+        }
+        (_, "online") if copies.any(|copy| copy.primary && copy.node == verdict.node) => {
+            (Mark::Good, "primary here")
+        }
+        (_, "online") if owns => (Mark::Good, "runs here"),
+        _ if !snapshot.inputs.leads => (Mark::Nothing, "not here"),
+        (Part::Has, "online" | "pending") => (Mark::Next, "starts here"),
+        (Part::Has, "offline") => (Mark::Ready, "belongs here"),
+        (Part::Has, _) => (Mark::Bad, "failed here"),
+        (Part::TakesOver, _) => (Mark::Next, "takes over"),
+        (Part::Ready, _) => (Mark::Ready, "ready"),
+        (Part::NotReady, _) => (Mark::Warning, "not ready"),
+        (Part::Barred, _) => (Mark::Nothing, "may not"),
+    }
+}
+
+fn node_cell(snapshot: &Snapshot, group: &GroupShown, verdict: &NodeVerdict) -> Markup {
+    let (mark, word) = part_words(snapshot, group, verdict);
+    // `/usr/lib/libpq.so.5 is older: …` becomes `libpq.so.5 is older`; the node's page has all of it.
+    let cause = verdict.reason.split(": ").next().unwrap_or_default();
+    let cause = cause.rsplit_once('/').filter(|_| cause.starts_with('/')).map_or(cause, |(_, rest)| rest);
+    let class =
+        [(mark == Mark::Good, "here"), (is_down(snapshot, verdict), "lost")].into_iter().find(|it| it.0);
+    html! {
+        td class=[class.map(|it| it.1)] data-label=(verdict.node) {
+            (mark.state(word))
+            @if mark == Mark::Warning { a .cause href={ "/console/node/" (verdict.node) } { (cause) } }
+        }
+    }
+}
+
+fn part_cell(of: &GroupVerdicts, part: Part, heading: &str) -> Markup {
+    let names: Vec<&str> =
+        of.nodes.iter().filter(|one| one.part == part).map(|one| one.node.as_str()).collect();
+    html! {
+        td .here[part == Part::Has && !names.is_empty()] data-label=(heading) {
+            @if names.is_empty() { span .quiet { "none" } } @else { (Mark::from(part).state(&list(&names))) }
+        }
+    }
+}

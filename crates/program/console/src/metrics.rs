@@ -1,0 +1,149 @@
+//! Metrics in the text format of Prometheus. All are gauges of the cluster as one node sees it.
+
+use api::{RolloutShown, Status, UpDown, word};
+use model::stored::ClusterState;
+use std::collections::BTreeMap;
+use std::fmt::{Display, Write as _};
+
+const GROUP_STATES: [&str; 5] = ["online", "offline", "pending", "partial", "failed"];
+const NODE_STATES: [&str; 7] = ["up", "down", "joining", "paused", "draining", "maintenance", "isolated"];
+const ROLLOUT_STATES: [&str; 6] = ["running", "paused", "aborting", "failed", "aborted", "finished"];
+
+/// The text so far, and the metric to which samples are added.
+struct Exposition<'s> {
+    text: String,
+    cluster: &'s str,
+    name: &'static str,
+}
+
+impl Exposition<'_> {
+    fn gauge(&mut self, name: &'static str, help: &str) -> &mut Self {
+        self.name = name;
+        let _ = writeln!(self.text, "# HELP steadfast_{name} {help}\n# TYPE steadfast_{name} gauge");
+        self
+    }
+
+    fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        let _ = write!(self.text, "steadfast_{}{{cluster=\"{}\"", self.name, self.cluster);
+        for (label, text) in labels {
+            let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+            let _ = write!(self.text, ",{label}=\"{escaped}\"");
+        }
+        let _ = writeln!(self.text, "}} {value}");
+    }
+
+    /// One sample for each state, of which the present one is 1.
+    fn states(&mut self, label: (&str, &str), all: &[&str], present: &str) {
+        for state in all {
+            self.sample(&[label, ("state", state)], u8::from(*state == present));
+        }
+    }
+}
+
+fn seconds(ms: u64) -> f64 {
+    ms as f64 / 1000.0
+}
+
+/// All metrics. `rollout` is the one under way, or the last one.
+#[must_use]
+pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&RolloutShown>) -> String {
+    let mut out =
+        Exposition { text: String::new(), cluster: status.cluster.as_deref().unwrap_or_default(), name: "" };
+    add_cluster(&mut out, status);
+    add_nodes(&mut out, status);
+    add_groups(&mut out, status, state);
+    add_components(&mut out, status, state, rollout);
+    out.text
+}
+
+fn add_cluster(out: &mut Exposition<'_>, status: &Status) {
+    let quorum = &status.quorum;
+    out.gauge("build_info", "The answering node and its version.")
+        .sample(&[("node", &status.node), ("version", &status.version)], 1);
+    out.gauge("leader", "1 if this node leads.")
+        .sample(&[], u8::from(status.leader.as_ref() == Some(&status.node)));
+    out.gauge("quorum", "1 if this node is part of a majority.").sample(&[], u8::from(quorum.has));
+    out.gauge("quorum_votes", "Votes in the cluster.").sample(&[], quorum.votes);
+    out.gauge("quorum_votes_present", "Votes that this node hears.").sample(&[], quorum.present);
+    out.gauge("quorum_votes_needed", "Votes of a majority.").sample(&[], quorum.needed);
+    out.gauge("database_revision", "Revision of this node's cluster database.").sample(&[], status.revision);
+    out.gauge("database_free_bytes", "Free space on the disk of the data directory.");
+    status.database.free_bytes.into_iter().for_each(|bytes| out.sample(&[], bytes));
+    out.gauge("alarms", "Alarms that last, by event number and by the node that they are about.");
+    let mut alarms: BTreeMap<_, u32> = BTreeMap::new();
+    status.alarms.iter().for_each(|alarm| *alarms.entry((alarm.event, &alarm.node)).or_default() += 1);
+    for ((event, node), count) in alarms {
+        out.sample(&[("event", &event.to_string()), ("node", node)], count);
+    }
+}
+
+fn add_nodes(out: &mut Exposition<'_>, status: &Status) {
+    out.gauge("node_state", "1 for the present state of each node.");
+    status.nodes.iter().for_each(|node| out.states(("node", &node.name), &NODE_STATES, &word(node.state)));
+    out.gauge("node_network_up", "1 if heartbeats arrive from this address of a node.");
+    for node in &status.nodes {
+        for network in &node.networks {
+            out.sample(
+                &[("node", &node.name), ("address", &network.address)],
+                u8::from(network.state == UpDown::Up),
+            );
+        }
+    }
+    out.gauge("heartbeat_age_seconds", "Time since the latest heartbeat of each other node.");
+    for node in &status.nodes {
+        node.last_seen_ms.into_iter().for_each(|ms| out.sample(&[("node", &node.name)], seconds(ms)));
+    }
+    out.gauge("lease_remaining_seconds", "Time left of this node's lease.");
+    for node in &status.nodes {
+        node.lease_remaining_ms.into_iter().for_each(|ms| out.sample(&[("node", &node.name)], seconds(ms)));
+    }
+}
+
+fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
+    out.gauge("group_state", "1 for the present state of each group.");
+    status.groups.iter().for_each(|group| out.states(("group", &group.name), &GROUP_STATES, &group.state));
+    out.gauge("group_wanted_online", "0 if a group was stopped on request.");
+    for group in &state.spec.groups {
+        let is_wanted = state.groups.get(&group.name).is_none_or(|record| !record.wanted_offline);
+        out.sample(&[("group", group.name.as_str())], u8::from(is_wanted));
+    }
+    out.gauge("group_failures", "Recent failures of a group's resources that are not cleared.");
+    state
+        .groups
+        .iter()
+        .for_each(|(name, record)| out.sample(&[("group", name.as_str())], record.failures.len()));
+    out.gauge("group_owner", "1 for each node that owns a group.");
+    for group in &status.groups {
+        for owner in group.owner.iter().flat_map(|owners| owners.split(", ")) {
+            out.sample(&[("group", &group.name), ("node", owner)], 1);
+        }
+    }
+    out.gauge(
+        "group_takeover_bound_seconds",
+        "Longest wait before a takeover; +Inf if it needs a fence or a person.",
+    );
+    for group in status.groups.iter().filter(|group| group.owner.is_some()) {
+        let bound = group.takeover_bound_ms.map_or_else(|| "+Inf".to_owned(), |ms| seconds(ms).to_string());
+        out.sample(&[("group", &group.name)], bound);
+    }
+}
+
+fn add_components(
+    out: &mut Exposition<'_>,
+    status: &Status,
+    state: &ClusterState,
+    rollout: Option<&RolloutShown>,
+) {
+    out.gauge("baseline_generation", "Number of the baseline; 0 without one.")
+        .sample(&[], status.baseline.generation.unwrap_or(0));
+    out.gauge("components_differing", "Files of a node that differ from the baseline.");
+    state.nodes.values().for_each(|node| out.sample(&[("node", node.name.as_str())], node.readiness.count));
+    out.gauge("resources_not_ready", "Resources for which a node is not ready.");
+    status.nodes.iter().for_each(|node| out.sample(&[("node", &node.name)], node.not_ready.len()));
+    out.gauge("rollout_state", "1 for the present state of the latest rollout.");
+    rollout.into_iter().for_each(|it| out.states(("purpose", &it.purpose), &ROLLOUT_STATES, &it.state));
+    let nodes = rollout.map_or(&[][..], |it| &it.nodes);
+    out.gauge("rollout_nodes", "Nodes of the latest rollout.").sample(&[], nodes.len());
+    out.gauge("rollout_nodes_done", "Nodes that the latest rollout has finished.")
+        .sample(&[], nodes.iter().filter(|it| it.state == "done").count());
+}

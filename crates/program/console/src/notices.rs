@@ -1,0 +1,109 @@
+//! The known failures that match and the alarms, each with its cure as a button; and the page of a known failure.
+
+use crate::Snapshot;
+use crate::frame::{Frame, Section, card, notice};
+use crate::marks::Mark;
+use crate::words::{date_and_time, list, prose};
+use api::verb::{VERBS, Verb};
+use articles::{Article, Diagnosis, Evidence, Kind};
+use maud::{Markup, html};
+
+/// Notices that are open; the others are folded.
+const OPEN_MAX: usize = 3;
+
+/// All notices of the overview.
+pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
+    let status = &snapshot.status;
+    let mut all = Vec::new();
+    if let Some(next) = &status.standing.next {
+        all.push(notice(Mark::Bad, &status.standing.text, &format!("Next: {next}"), &html! {}));
+    }
+    if snapshot.in_maintenance {
+        let end = frame.button(Verb::MaintenanceOff, "", "End maintenance");
+        all.push(notice(
+            Mark::Warning,
+            "The cluster is in maintenance",
+            "Nothing is started, moved or taken over.",
+            &end,
+        ));
+    }
+    all.extend(snapshot.diagnoses.iter().map(|diagnosis| diagnosis_notice(frame, snapshot, diagnosis)));
+    let is_explained = |event| snapshot.diagnoses.iter().any(|it| it.article.events.contains(&event));
+    for alarm in status.alarms.iter().filter(|alarm| !is_explained(alarm.event)).take(50) {
+        let more = html! { a href={ "/console/events/" (alarm.event) } { "Why, and what to do" } };
+        all.push(notice(Mark::Warning, &format!("Alarm about {}", alarm.node), &alarm.text, &more));
+    }
+    let (open, folded) = all.split_at(all.len().min(OPEN_MAX));
+    html! {
+        @for notice in open { (notice) }
+        @if !folded.is_empty() { details { summary { (folded.len()) " more" } @for notice in folded { (notice) } } }
+    }
+}
+
+fn evidence_line(evidence: &Evidence) -> String {
+    let node = evidence.fact.node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
+    format!("{node}{}", evidence.fact.text)
+}
+
+/// The groups that the node of a differing file cannot take, in a sentence.
+fn consequence(snapshot: &Snapshot, evidence: &Evidence) -> Option<String> {
+    let name = evidence.fact.node.as_ref().filter(|_| evidence.fact.kind == Kind::Finding)?;
+    let node = snapshot.status.nodes.iter().find(|node| node.name == *name)?;
+    let mut groups: Vec<&str> = node.not_ready.iter().filter_map(|it| it.group.as_deref()).collect();
+    groups.dedup();
+    (!groups.is_empty()).then(|| format!("{name} is not ready for {}.", list(&groups)))
+}
+
+fn diagnosis_notice(frame: &Frame, snapshot: &Snapshot, diagnosis: &Diagnosis) -> Markup {
+    // Versions and checksums are on the article's page.
+    let brief = |evidence: &Evidence| match evidence.fact.kind {
+        Kind::Finding => evidence_line(evidence).split(": ").take(2).collect::<Vec<_>>().join(": "),
+        _ => evidence_line(evidence),
+    };
+    let consequence = diagnosis.evidence.iter().find_map(|evidence| consequence(snapshot, evidence));
+    let mut lines: Vec<String> = consequence.into_iter().chain(diagnosis.evidence.iter().take(2).map(brief)).collect();
+    lines
+        .extend((diagnosis.evidence.len() > 2).then(|| format!("and {} more", diagnosis.evidence.len() - 2)));
+    // Later steps are for other cases, and need their text.
+    let cure = diagnosis.actions.first().and_then(|action| action.commands.first());
+    let actions = html! {
+        @if let Some(command) = cure { (command_button(frame, &command.0.join(" "))) }
+        a href={ "/console/article/" (diagnosis.article.id) } { "Why, and what to do" }
+    };
+    notice(Mark::Warning, &diagnosis.article.title, &lines.join("\n"), &actions)
+}
+
+/// The button that does the same as these arguments of `steadfast`, if there is one.
+fn command_button(frame: &Frame, arguments: &str) -> Markup {
+    let arguments = arguments.trim_end_matches(" --reason WHY");
+    let found = VERBS.iter().find_map(|entry| {
+        let verb = entry.command.trim_end_matches(" {subject}").trim_end_matches(" --node");
+        let subject = arguments.strip_prefix(verb)?.trim_start_matches(" --node").trim_start();
+        (subject != "NODE").then_some((entry, subject))
+    });
+    let Some((entry, subject)) = found else { return html! {} };
+    let label = entry.title.replace("{subject}", if subject.is_empty() { "the cluster" } else { subject });
+    frame.button(entry.verb, subject, &label)
+}
+
+/// The page of a known failure, with its evidence and its cure if it matches now.
+#[must_use]
+pub fn article_page(frame: &Frame, snapshot: &Snapshot, article: &Article) -> Markup {
+    let diagnosis = snapshot.diagnoses.iter().find(|it| it.article.id == article.id);
+    let main = html! {
+        h1 { (article.title) }
+        p .lead { "Known failure " (article.id) @if diagnosis.is_none() { ". It does not match now." } }
+        (card("Cause", &html! { p { (prose(&article.cause)) } }))
+        @if let Some(diagnosis) = diagnosis {
+            (card("Evidence", &html! { ul .plain { @for evidence in diagnosis.evidence.iter().take(50) { li {
+                (prose(&evidence_line(evidence)))
+                @if let Some(since) = evidence.since { span .quiet { " since " (date_and_time(&since.to_string())) } }
+            } } } }))
+            (card("Resolution", &html! { @for action in &diagnosis.actions {
+                p { (prose(action.text)) }
+                @for command in &action.commands { p .verbs { code { (command) } (command_button(frame, &command.0.join(" "))) } }
+            } }))
+        }
+    };
+    frame.page(Some(Section::Overview), &article.title, &main)
+}

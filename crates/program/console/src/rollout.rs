@@ -1,0 +1,63 @@
+//! A rollout: which node is at which stage, what it waits for, and why it has stopped.
+
+use crate::frame::{Frame, Section, card, name_link, notice, table};
+use crate::marks::Mark;
+use crate::words::{date_and_time, prose};
+use api::verb::Verb;
+use api::{RolloutNode, RolloutShown};
+use maud::{Markup, html};
+
+/// The page of the rollout that is under way, or of the last one.
+#[must_use]
+pub fn page(frame: &Frame, rollout: Option<&RolloutShown>) -> Markup {
+    let main = html! {
+        @match rollout { Some(rollout) => (details(frame, rollout)), None => h1 { "There was no rollout yet." } }
+        p { a href="/console/components" { "Back to the components" } }
+    };
+    frame.page(Some(Section::Components), "Rollout", &main)
+}
+
+fn details(frame: &Frame, rollout: &RolloutShown) -> Markup {
+    let state = rollout.state.as_str();
+    let row = |node: &RolloutNode| {
+        vec![
+            name_link("node", &node.name),
+            stage_mark(node).state(&node.state),
+            html! { (node.differ.unwrap_or(0)) },
+        ]
+    };
+    html! {
+        h1 aria-live="polite" { "The " (rollout.purpose) @if state == "failed" { " has " } @else { " is " } (state) "." }
+        p .lead { "Rollout " (rollout.id) ", begun " (date_and_time(&rollout.started)) " by " (rollout.by) "." }
+        div {
+            @if let Some(reason) = &rollout.reason { (notice(Mark::Warning, "It has stopped", reason, &html! {})) }
+            @for remark in &rollout.remarks { (notice(Mark::Warning, "Left for you", remark, &html! {})) }
+            @if let Some(at) = &rollout.at { p { (prose(at)) } }
+        }
+        p .verbs {
+            @if state == "running" { (frame.button(Verb::RolloutPause, "", "Pause")) }
+            @if ["paused", "failed"].contains(&state) { (frame.button(Verb::RolloutResume, "", "Resume")) }
+            @if ["running", "paused", "failed"].contains(&state) { (frame.button(Verb::RolloutAbort, "", "Abort")) }
+        }
+        (card("Nodes, in their order", &table(&["Node", "Stage", "Differences"], rollout.nodes.iter().map(row))))
+    }
+}
+
+fn stage_mark(node: &RolloutNode) -> Mark {
+    match node.state.as_str() {
+        "done" => Mark::Good,
+        "failed" => Mark::Bad,
+        "waiting" => Mark::Ready,
+        _ => Mark::Next,
+    }
+}
+
+/// The line at the top of every page.
+pub(crate) fn progress_line(rollout: &RolloutShown) -> Markup {
+    html! {
+        p .progress {
+            a href="/console/rollout" { "Rolling " (rollout.purpose) ": " (rollout.state) }
+            @for node in &rollout.nodes { (stage_mark(node).state(&format!("{} {}", node.name, node.state))) }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Assessments of the cluster: verdicts, `check`, `doctor`, and the stream that says when to ask again.
+
+use super::plan::leader_inputs;
+use crate::http::body::Query;
+use crate::http::caller::{Viewer, role_of};
+use crate::http::compute;
+use crate::http::problem::Answer;
+use crate::http::watcher::Watcher;
+use api::{ComponentsQuery, EventQuery, GroupOutlook, PlanInputs, Problem, ResourceWait, WaitTerm};
+use axum::extract::State;
+use axum::response::IntoResponse;
+use axum::{Extension, Json};
+use doctor::facts::{Answers, EVENTS_MAX, facts};
+use doctor::report::Report;
+use lease::bound::{Counted, ResourceBound, Term};
+use model::GroupName;
+use model::stored::ClusterState;
+use node_runtime::Node;
+use planner::resilience::{CheckResult, check_failures};
+use std::sync::Arc;
+
+/// The query of [`verdicts`].
+#[derive(serde::Deserialize)]
+pub struct GroupQuery {
+    group: Option<String>,
+}
+
+/// For each group, or for one: the verdict of every node, which node takes over, and the terms of the wait.
+#[utoipa::path(get, path = "/v1/verdicts", params(("group" = Option<String>, Query)),
+    responses((status = 200, body = Vec<GroupOutlook>), (status = "default", body = Problem)))]
+pub async fn verdicts(
+    State(node): State<Arc<Node>>,
+    _: Viewer,
+    Query(query): Query<GroupQuery>,
+) -> Answer<Vec<GroupOutlook>> {
+    let (inputs, state) = (leader_inputs(&node).await, node.state());
+    let groups = match query.group {
+        Some(name) => vec![super::groups::existing_group(&node, &name)?],
+        None => inputs.spec.groups.iter().map(|group| group.name.clone()).collect(),
+    };
+    Ok(Json(compute::lengthy(move || outlooks(&state, &inputs, &groups)).await?))
+}
+
+pub(super) fn outlooks(state: &ClusterState, inputs: &PlanInputs, groups: &[GroupName]) -> Vec<GroupOutlook> {
+    let outlook = |verdicts: planner::verdicts::GroupVerdicts| {
+        let owner = state.groups.get(&verdicts.group).and_then(|record| record.copies.first_key_value());
+        let bound = owner.map(|(id, copy)| {
+            node_runtime::leading::lease::bound(state, state.spec.profile, &verdicts.group, *id, copy)
+        });
+        let takeover = bound.iter().flat_map(|bound| &bound.resources).map(resource_wait).collect();
+        GroupOutlook { group: verdicts.group.to_string(), nodes: verdicts.nodes, takeover }
+    };
+    planner::verdicts::verdicts(&inputs.spec, &inputs.view, groups).into_iter().map(outlook).collect()
+}
+
+fn resource_wait(bound: &ResourceBound) -> ResourceWait {
+    let term = |term: &Term| {
+        let name = match term.counted {
+            Counted::Lease => "lease",
+            Counted::Watchdog => "watchdog",
+            Counted::Stall => "stall",
+            Counted::Pause => "pause",
+            Counted::InFlight => "in-flight",
+        };
+        WaitTerm { name: name.to_owned(), times: term.times, ms: term.span.as_millis() as u64 }
+    };
+    ResourceWait {
+        resource: bound.resource.to_string(),
+        protected_by: bound.protection.as_str().to_owned(),
+        protection: bound.protection.to_string(),
+        wait_ms: execution::protection::wait_ms(bound.wait),
+        terms: bound.terms.iter().map(term).collect(),
+        shorter_with: bound.shorter.iter().map(ToString::to_string).collect(),
+    }
+}
+
+/// The single failures that would leave a group down, as `steadfast check --json` prints them.
+#[utoipa::path(get, path = "/v1/check", responses((status = 200, body = Object), (status = "default", body = Problem)))]
+pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> Answer<CheckResult> {
+    let PlanInputs { spec, view, .. } = leader_inputs(&node).await;
+    let checked =
+        move || check_failures(&spec, &planner::foresight::settled(&spec, &view), false, &mut |_, _| {});
+    Ok(Json(compute::lengthy(checked).await?))
+}
+
+/// The known failures that match, as `steadfast doctor --json` prints them.
+#[utoipa::path(get, path = "/v1/doctor", responses((status = 200, body = Object), (status = "default", body = Problem)))]
+pub async fn diagnose(
+    node: State<Arc<Node>>,
+    manager: Extension<component_manager::Node>,
+    viewer: Viewer,
+) -> Answer<serde_json::Value> {
+    let Json(status) = super::status::status(node.clone(), manager.clone(), viewer.clone()).await?;
+    let query = EventQuery { since: Some("1d".to_owned()), limit: Some(EVENTS_MAX), ..EventQuery::default() };
+    let events = super::events::of_all_nodes(&node, query).await?;
+    let Json(components) =
+        super::components::list(node.clone(), manager, viewer, Query(ComponentsQuery::default())).await?;
+    let mut unseen = Vec::new();
+    for (what, silent) in [("events", &events.silent), ("components", &components.silent)] {
+        unseen.extend(
+            silent.iter().map(|it| format!("the {what} of {} could not be seen: {}", it.node, it.reason)),
+        );
+    }
+    let inputs = Some(leader_inputs(&node).await);
+    let answers = Answers { events: Some(events), events_begin: None, components: Some(components), inputs };
+    let report = move || {
+        let matches = articles::diagnose(&facts(&status, &answers));
+        serde_json::to_value(Report::new(Some(&status), &matches, &unseen, &[])).unwrap_or_default()
+    };
+    Ok(Json(compute::brief(report).await?))
+}
+
+/// Server-sent events: `changed` when the status or an event log has changed, at most ten times a second; `here` every
+/// second otherwise; `refused` before the end, once the credential is gone.
+#[utoipa::path(get, path = "/v1/changes", responses((status = 200, content_type = "text/event-stream")))]
+pub async fn changes(
+    State(node): State<Arc<Node>>,
+    Extension(watcher): Extension<Arc<Watcher>>,
+    Viewer(actor): Viewer,
+) -> impl IntoResponse {
+    watcher.stream(move || role_of(&node.state(), node_data::clock::wall(), &actor).is_some())
+}

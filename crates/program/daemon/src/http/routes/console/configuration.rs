@@ -1,0 +1,226 @@
+//! The page Configuration: a form edits the declarative text, a review shows the result, and `apply` stores it.
+//!
+//! No draft is kept on the node: the review's form carries the new text and the revision that it was made from.
+
+use super::pages::GroupFilter;
+use super::{Page, Visitor, html, not_found, redirect, status_of};
+use crate::http::body::{Body, Query};
+use crate::http::compute;
+use crate::http::problem::Failed;
+use crate::http::routes::apply::{self as applying, current_text};
+use crate::http::routes::plan::leader_inputs;
+use crate::http::routes::preview::effects::{group_effects, mark_changed};
+use crate::http::routes::types;
+use api::{ApplyRequest, GroupEffect, PlanInputs, Problem, ProblemKind, TypeQuery};
+use axum::Json;
+use axum::extract::{Form, Path};
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use console::configuration::fields::{Field, SectionKind, Target, fields};
+use console::configuration::form;
+use console::configuration::review::{self, Review};
+use declaration::edit::{Document, Section, Shape};
+use model::Revision;
+use model::desired::{ClusterSpec, ResourceSpec};
+use model::stored::ClusterState;
+use std::collections::BTreeMap;
+
+const PAGE: &str = "Configuration";
+
+fn bad_request(text: impl Into<String>) -> Problem {
+    Problem::new(ProblemKind::BadRequest, text)
+}
+
+pub(super) async fn list(visitor: Visitor, Query(filter): Query<GroupFilter>) -> Page {
+    visitor.as_administrator(PAGE)?;
+    visitor
+        .render(move |frame, snapshot| {
+            Ok(console::configuration::page(frame, snapshot, filter.groups.trim()))
+        })
+        .await
+}
+
+fn resource<'s>(spec: &'s ClusterSpec, group: &str, name: &str) -> Option<&'s ResourceSpec> {
+    spec.group(&group.parse().ok()?)?.resources.iter().find(|one| one.name.as_str() == name)
+}
+
+fn exists(state: &ClusterState, section: Section<'_>) -> bool {
+    match section {
+        Section::Cluster => true,
+        Section::Node(name) => state.nodes.values().any(|node| node.name.as_str() == name),
+        Section::Group(name) => state.spec.groups.iter().any(|group| group.name.as_str() == name),
+        Section::Resource(group, name) => resource(&state.spec, group, name).is_some(),
+    }
+}
+
+/// The empty fields of a form. Completes `target` with the type of a resource that exists.
+async fn empty_fields(
+    visitor: &Visitor,
+    state: &ClusterState,
+    target: &mut Target,
+) -> Result<Vec<Field>, Problem> {
+    visitor.as_administrator(PAGE)?;
+    if target.section == SectionKind::Resource && !exists(state, Section::Group(&target.group)) {
+        return Err(not_found(&format!("group {}", target.group)));
+    }
+    if !target.is_new() && !exists(state, target.section_named(&target.name)) {
+        return Err(not_found(&target.name));
+    }
+    if let Some(known) = resource(&state.spec, &target.group, &target.name) {
+        target.kind = known.kind.to_string();
+    }
+    let mut described = None;
+    if !target.kind.is_empty() && declaration::resource_type(&target.kind).is_none() {
+        // The review names a type that no node has.
+        described = types::show(visitor.state(), visitor.as_viewer(), Path(target.kind.clone())).await.ok();
+    }
+    Ok(fields(target, &described.and_then(|shown| shown.0.parameters).unwrap_or_default()))
+}
+
+pub(super) async fn section_form(visitor: Visitor, Query(mut target): Query<Target>) -> Page {
+    let (state, frame) = (visitor.node.state(), visitor.frame());
+    let mut fields = empty_fields(&visitor, &state, &mut target).await?;
+    if target.section == SectionKind::Resource && target.kind.is_empty() {
+        let Json(found) =
+            types::list(visitor.state(), visitor.as_viewer(), Query(TypeQuery { described: None })).await?;
+        let names: Vec<String> = found.types.into_iter().map(|kind| kind.name).collect();
+        return Ok(html(StatusCode::OK, form::type_choice(&frame, &target.group, &names)));
+    }
+    let page = compute::brief(move || {
+        let mut document = Document::parse(&current_text(&state)).map_err(bad_request)?;
+        for field in &mut fields {
+            field.value = document.value(target.section_named(&target.name), &field.key, field.shape);
+        }
+        Ok(html(StatusCode::OK, form::section_form(&frame, &target, &fields, state.revision.0, None)))
+    });
+    page.await?
+}
+
+pub(super) async fn review_section(
+    visitor: Visitor,
+    Query(mut target): Query<Target>,
+    Form(sent): Form<BTreeMap<String, String>>,
+) -> Page {
+    let state = visitor.node.state();
+    let mut fields = empty_fields(&visitor, &state, &mut target).await?;
+    // A key that the form did not have stays as it is.
+    fields.retain_mut(|field| sent.get(&field.key).map(|value| field.value.clone_from(value)).is_some());
+    let revision = sent
+        .get(".revision")
+        .and_then(|text| text.parse().ok())
+        .ok_or_else(|| bad_request("the form has no revision"))?;
+    let edit = {
+        let (state, target, fields) = (state.clone(), target.clone(), fields.clone());
+        move || edited_text(&state, &target, &fields, sent.contains_key(".remove"))
+    };
+    let reviewed = async { review_page(&visitor, compute::brief(edit).await??, revision).await };
+    reviewed.await.or_else(|Failed(problem)| {
+        Ok(html(
+            status_of(&problem),
+            form::section_form(&visitor.frame(), &target, &fields, state.revision.0, Some(&problem)),
+        ))
+    })
+}
+
+fn edited_text(
+    state: &ClusterState,
+    target: &Target,
+    fields: &[Field],
+    removes: bool,
+) -> Result<String, Problem> {
+    let typed_name = fields.iter().find(|field| field.key == "name").filter(|_| target.is_new());
+    let name = typed_name.map_or(target.name.as_str(), |field| field.value.trim());
+    let section = target.section_named(name);
+    if target.is_new() && exists(state, section) {
+        return Err(bad_request(format!("`{name}` exists already; choose another name")));
+    }
+    let mut document = Document::parse(&current_text(state)).map_err(bad_request)?;
+    if target.is_new() {
+        document.set(section, "type", Shape::Text, &target.kind);
+    }
+    match removes {
+        true => document.remove(section),
+        false => fields.iter().for_each(|field| document.set(section, &field.key, field.shape, &field.value)),
+    }
+    Ok(document.text())
+}
+
+pub(super) async fn text_form(visitor: Visitor) -> Page {
+    visitor.as_administrator(PAGE)?;
+    let (state, frame) = (visitor.node.state(), visitor.frame());
+    let page = move || form::text_form(&frame, &current_text(&state), state.revision.0, None);
+    Ok(html(StatusCode::OK, compute::brief(page).await?))
+}
+
+#[derive(serde::Deserialize)]
+pub(super) struct TextForm {
+    revision: u64,
+    text: String,
+}
+
+pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
+    visitor.as_administrator(PAGE)?;
+    // Browsers send every line end as CR LF.
+    let has_crlf = visitor.node.state().declaration.contains("\r\n");
+    let text = if has_crlf { sent.text } else { sent.text.replace("\r\n", "\n") };
+    review_page(&visitor, text.clone(), sent.revision)
+        .await
+        .or_else(|Failed(problem)| Ok(refused_text(&visitor, &text, &problem)))
+}
+
+/// The editor with a text that was refused, so that nobody's work is lost. Its next review compares with the present file.
+fn refused_text(visitor: &Visitor, text: &str, problem: &Problem) -> axum::response::Response {
+    html(
+        status_of(problem),
+        form::text_form(&visitor.frame(), text, visitor.node.state().revision.0, Some(problem)),
+    )
+}
+
+async fn review_page(visitor: &Visitor, text: String, revision: u64) -> Page {
+    let before = current_text(&visitor.node.state());
+    let request = ApplyRequest { text: text.clone(), dry_run: true, if_revision: Some(revision) };
+    let Json(answer) =
+        applying::apply(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
+    let (inputs, frame) = (leader_inputs(&visitor.node).await, visitor.frame());
+    let page = move || {
+        let (effects, encoded) = (file_effects(inputs, &text), URL_SAFE_NO_PAD.encode(&text));
+        review::page(&frame, &Review { before, after: text, encoded, answer, effects })
+    };
+    Ok(html(StatusCode::OK, compute::brief(page).await?))
+}
+
+/// The plan for a valid new file, and the end of the groups that it no longer has.
+fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &str) -> Vec<GroupEffect> {
+    let Ok(parsed) = declaration::parse(text) else { return Vec::new() };
+    let after = node_data::spec_without_live_migration(&parsed.spec);
+    for group in &after.groups {
+        for new in &group.resources {
+            let old = resource(&before, group.name.as_str(), new.name.as_str());
+            if old.is_some_and(|old| old.kind != new.kind || old.parameters != new.parameters) {
+                mark_changed(&mut view, &group.name, new.name.as_str());
+            }
+        }
+    }
+    let removed =
+        before.groups.iter().filter(|group| after.group(&group.name).is_none()).map(|group| GroupEffect {
+            group: group.name.to_string(),
+            outcome: api::word(planner::Outcome::Stops),
+            nodes: Vec::new(),
+            reason: "the file no longer has it".to_owned(),
+            interruption_limit_ms: None,
+        });
+    removed.chain(group_effects(&after, &view, |name| before.group(name) != after.group(name))).collect()
+}
+
+pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
+    let user = visitor.as_administrator(PAGE)?;
+    let text = URL_SAFE_NO_PAD.decode(&sent.text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let text = text.ok_or_else(|| bad_request("the form has no file; begin again at Configuration"))?;
+    let request = ApplyRequest { text: text.clone(), dry_run: false, if_revision: Some(sent.revision) };
+    match applying::apply(visitor.state(), user, Body(request)).await {
+        Ok(answer) => visitor.node.catch_up(Revision(answer.revision)).await,
+        Err(Failed(problem)) => return Ok(refused_text(&visitor, &text, &problem)),
+    }
+    Ok(redirect("/console/configuration"))
+}

@@ -1,0 +1,136 @@
+//! The pages that only read.
+
+use super::{Page, Visitor, html, not_found};
+use crate::http::body::{Query, parse};
+use crate::http::compute;
+use crate::http::routes::{self, assessment, plan};
+use api::{ComponentsQuery, EventQuery, Events, NodeState, PlanInputsQuery, PlanMade, PlansQuery, Silent};
+use axum::Json;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use model::Timestamp;
+use serde::Deserialize;
+
+/// Events on their page.
+const EVENTS_MAX: usize = 200;
+
+/// A plan belongs to an event if it was made no more than so long before or after it.
+const PLAN_DISTANCE_MS: u64 = 60_000;
+
+#[derive(Deserialize)]
+pub(super) struct GroupFilter {
+    #[serde(default)]
+    pub(super) groups: String,
+}
+
+pub(super) async fn overview(visitor: Visitor, Query(filter): Query<GroupFilter>) -> Page {
+    visitor
+        .render(move |frame, snapshot| Ok(console::overview::page(frame, snapshot, filter.groups.trim())))
+        .await
+}
+
+pub(super) async fn group(visitor: Visitor, Path(name): Path<String>) -> Page {
+    let state = visitor.node.state();
+    let page = visitor.render(move |frame, snapshot| {
+        let outlook = assessment::outlooks(&state, &snapshot.inputs, &[parse(&name)?]).pop();
+        let found = snapshot.status.groups.iter().find(|group| group.name == name).zip(outlook);
+        let (group, outlook) = found.ok_or_else(|| not_found(&format!("group {name}")))?;
+        Ok(console::group::page(frame, snapshot, group, &outlook))
+    });
+    page.await
+}
+
+pub(super) async fn node(visitor: Visitor, Path(name): Path<String>) -> Page {
+    let page = visitor.render(move |frame, snapshot| {
+        let node = snapshot.status.nodes.iter().find(|node| node.name == name);
+        Ok(console::node::page(frame, snapshot, node.ok_or_else(|| not_found(&format!("node {name}")))?))
+    });
+    page.await
+}
+
+pub(super) async fn components(visitor: Visitor) -> Page {
+    let query = Query(ComponentsQuery::default());
+    let Json(found) =
+        routes::components::list(visitor.state(), visitor.manager(), visitor.as_viewer(), query).await?;
+    visitor.render(move |frame, snapshot| Ok(console::components::page(frame, snapshot, &found))).await
+}
+
+pub(super) async fn rollout(visitor: Visitor) -> Page {
+    let Json(rollout) =
+        routes::rollouts::show(visitor.state(), visitor.manager(), visitor.as_viewer()).await?;
+    Ok(html(StatusCode::OK, console::rollout::page(&visitor.frame(), rollout.as_ref())))
+}
+
+pub(super) async fn article(visitor: Visitor, Path(id): Path<String>) -> Page {
+    let article = articles::find(&id).ok_or_else(|| not_found(&format!("article {id}")))?;
+    visitor.render(move |frame, snapshot| Ok(console::notices::article_page(frame, snapshot, article))).await
+}
+
+pub(super) async fn events(visitor: Visitor, Query(mut query): Query<EventQuery>) -> Page {
+    // A form sends its empty fields too.
+    for field in [&mut query.group, &mut query.node] {
+        field.take_if(|text| text.is_empty());
+    }
+    let filter = routes::events::EventFilter::new(query.clone())?;
+    let page = visitor.render(move |frame, snapshot| {
+        let mut events: Vec<_> =
+            snapshot.events.iter().rev().filter(|it| filter.wants(it)).take(EVENTS_MAX).cloned().collect();
+        events.reverse();
+        let down = snapshot.status.nodes.iter().filter(|node| node.state == NodeState::Down);
+        let silent = down.map(|node| Silent { node: node.name.clone(), reason: String::new() }).collect();
+        Ok(console::events::page(frame, &query, &Events { events, silent }))
+    });
+    page.await
+}
+
+/// The group and the time of the event whose number was followed.
+#[derive(Deserialize)]
+pub(super) struct Occasion {
+    group: Option<String>,
+    time: Option<String>,
+}
+
+pub(super) async fn event(
+    visitor: Visitor,
+    Path(id): Path<String>,
+    Query(occasion): Query<Occasion>,
+) -> Page {
+    let entry = id.parse().ok().and_then(::events::entry).ok_or_else(|| not_found(&format!("event {id}")))?;
+    let plan = nearest_plan(&visitor, occasion).await;
+    visitor
+        .render(move |frame, snapshot| Ok(console::events::explained(frame, snapshot, entry, plan.as_ref())))
+        .await
+}
+
+/// The recorded plan about the group that is nearest in time, with its steps.
+async fn nearest_plan(visitor: &Visitor, occasion: Occasion) -> Option<(PlanMade, Vec<String>)> {
+    let (group, time) = (occasion.group?, occasion.time?.parse::<Timestamp>().ok()?);
+    let query = Query(PlansQuery { limit: Some(1_000) });
+    let Json(made) = plan::list(visitor.state(), visitor.as_viewer(), query).await.ok()?;
+    let distance_ms = |plan: &PlanMade| {
+        plan.time.parse::<Timestamp>().map_or(u64::MAX, |at| at.unix_ms().abs_diff(time.unix_ms()))
+    };
+    let near = made
+        .plans
+        .into_iter()
+        .filter(|plan| plan.groups.contains(&group) && distance_ms(plan) < PLAN_DISTANCE_MS);
+    let nearest = near.min_by_key(distance_ms)?;
+    let query = PlanInputsQuery { at: Some(nearest.seq), node: Some(nearest.node.clone()) };
+    Some((nearest, plan::inputs_at(&visitor.node, query).await.ok()?.0.steps))
+}
+
+pub(super) async fn what_if(visitor: Visitor, Query(query): Query<api::PlanQuery>) -> Page {
+    let supposed = query.suppose.unwrap_or_default();
+    let supposed: Vec<String> =
+        supposed.split(',').filter(|text| !text.is_empty()).map(str::to_owned).collect();
+    let (snapshot, frame) = (visitor.watcher.snapshot().await?, visitor.frame());
+    Ok(html(
+        StatusCode::OK,
+        compute::lengthy(move || console::what_if::page(&frame, &snapshot, &supposed)).await?,
+    ))
+}
+
+pub(super) async fn changes(Visitor { node, watcher, session, .. }: Visitor) -> impl IntoResponse {
+    watcher.stream(move || session.role(&node.state(), node_data::clock::wall()).is_some())
+}

@@ -1,0 +1,102 @@
+//! Signing in and out.
+
+use super::{html, public_frame, redirect};
+use crate::http::caller::{Connection, unauthenticated};
+use crate::http::session::{self, Codes, Session};
+use axum::Extension;
+use axum::extract::{Form, State};
+use axum::http::StatusCode;
+use axum::http::header::SET_COOKIE;
+use axum::response::{IntoResponse, Response};
+use model::stored::{Actor, CredentialKind};
+use node_data::clock;
+use node_runtime::Node;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Failed attempts of one address within [`WINDOW`], after which it is refused.
+const FAILURES_MAX: usize = 10;
+const WINDOW: Duration = Duration::from_secs(60);
+
+/// Failed attempts of all addresses that are remembered.
+const REMEMBERED_MAX: usize = 4_096;
+
+/// The latest failed attempts with their addresses, oldest first.
+#[derive(Default)]
+pub(super) struct FailedAttempts(Mutex<VecDeque<(Instant, String)>>);
+
+impl FailedAttempts {
+    fn is_locked_out(&self, address: &str, now: Instant) -> bool {
+        let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        while failed.len() > REMEMBERED_MAX || failed.front().is_some_and(|(at, _)| now - *at >= WINDOW) {
+            failed.pop_front();
+        }
+        failed.iter().filter(|(_, from)| from == address).count() >= FAILURES_MAX
+    }
+
+    fn add(&self, address: String, now: Instant) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back((now, address));
+    }
+}
+
+#[derive(serde::Deserialize)]
+pub(super) struct SignInForm {
+    secret: String,
+}
+
+/// Signs in by the code of a link, by the hand-off of another node, or by an API token.
+pub(super) async fn sign_in(
+    State(node): State<Arc<Node>>,
+    Extension(connection): Extension<Connection>,
+    Extension(codes): Extension<Arc<Codes>>,
+    Extension(failed): Extension<Arc<FailedAttempts>>,
+    Form(form): Form<SignInForm>,
+) -> Response {
+    let refused = |status, text| html(status, console::sign_in::page(&public_frame(&node), Some(text)));
+    let (state, now, secret, from) =
+        (node.state(), clock::wall(), form.secret.trim(), session::address(&connection));
+    if failed.is_locked_out(&from, Instant::now()) {
+        return refused(
+            StatusCode::TOO_MANY_REQUESTS,
+            "Too many attempts from this address. Try again in a minute.",
+        );
+    }
+    let token = CredentialKind::Token { hash: peer_network::tls::secret_hash(secret.as_bytes()) };
+    let holder = state.credentials.iter().find(|(_, known)| known.kind == token);
+    let actor = codes.take(secret).or_else(|| holder.map(|(name, _)| Actor::Credential(name.clone())));
+    let session = actor.map(|actor| Session::begin(&state, now, actor, &connection));
+    let session = session.or_else(|| Session::from_hand_off(&state, now, secret, &connection));
+    let session = session.filter(|session| session.role(&state, now).is_some());
+    let Some((cookie, session)) =
+        session.and_then(|session| Some((session.cookie(&state, &connection)?, session)))
+    else {
+        failed.add(from, Instant::now());
+        if let Connection::Tls { from, .. } = connection {
+            unauthenticated(&node, from, "the code or token of a sign-in is not known");
+        }
+        return refused(StatusCode::UNAUTHORIZED, "This code or token is wrong, used up or expired.");
+    };
+    node.log.raise(events::SignedIn { by: session.actor.to_string(), from });
+    ([(SET_COOKIE, cookie)], redirect("/console/")).into_response()
+}
+
+pub(super) async fn sign_out(Extension(connection): Extension<Connection>) -> Response {
+    ([(SET_COOKIE, session::end(&connection))], redirect("/console/")).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_locked_out_alone_and_for_a_minute() {
+        let (failed, now) = (FailedAttempts::default(), Instant::now());
+        for _ in 0..FAILURES_MAX {
+            assert!(!failed.is_locked_out("a", now));
+            failed.add("a".to_owned(), now);
+        }
+        assert!(failed.is_locked_out("a", now) && !failed.is_locked_out("b", now));
+        assert!(!failed.is_locked_out("a", now + WINDOW));
+    }
+}

@@ -1,0 +1,194 @@
+//! Previews: the effect that a change would have, and the command that makes it.
+
+pub(super) mod effects;
+
+use super::plan::leader_inputs;
+use super::{baseline, groups, nodes, rollouts};
+use crate::http::body::{Body, Query, parse};
+use crate::http::caller::{Administrator, Operator, Viewer, require_role};
+use crate::http::compute;
+use crate::http::problem::{Answer, Failed};
+use api::verb::{SubjectKind, Verb};
+use api::{BaselineDraft, BaselineKind, BaselineWish, Intent, Preview, Problem, ProblemKind, RolloutRequest};
+use axum::extract::State;
+use axum::{Extension, Json};
+use model::stored::{Actor, Role};
+use node_runtime::Node;
+use std::sync::Arc;
+
+/// How long each node of a rollout is watched, as on the command line.
+pub(super) const SOAK_S: u64 = 5;
+
+/// The effect that a change would have; changes nothing. Verbs of administrators are previewed for administrators only.
+#[utoipa::path(get, path = "/v1/preview",
+    params(("verb" = inline(Verb), Query), ("subject" = Option<String>, Query), ("to" = Option<String>, Query),
+        ("reason" = Option<String>, Query), ("credentials" = Option<String>, Query)),
+    responses((status = 200, body = Preview), (status = "default", body = Problem)))]
+pub async fn preview(
+    State(node): State<Arc<Node>>,
+    Extension(components): Extension<component_manager::Node>,
+    Viewer(actor): Viewer,
+    Query(intent): Query<Intent>,
+) -> Answer<Preview> {
+    let entry = intent.verb.entry();
+    if entry.role == Role::Administrator {
+        require_role(&node, &actor, entry.role, &api::word(intent.verb))?;
+    }
+    check_subject(&node, &intent)?;
+    let inputs = leader_inputs(&node).await;
+    let subject = if intent.subject.is_empty() { "the cluster" } else { &intent.subject };
+    let mut preview = Preview {
+        revision: inputs.revision,
+        title: entry.title.replace("{subject}", subject),
+        meaning: entry.meaning.to_owned(),
+        command: command_line(&intent),
+        refusal: None,
+        to: None,
+        destinations: Vec::new(),
+        groups: Vec::new(),
+        notes: Vec::new(),
+    };
+    let mut drained = Vec::new();
+    match other_effects(&node, components, actor, &intent, &mut drained).await {
+        Ok(notes) => preview.notes = notes,
+        Err(Failed(problem)) => preview.refusal = Some(problem.message),
+    }
+    let state = node.state();
+    Ok(Json(
+        compute::brief(move || effects::with_group_effects(preview, &state, inputs, &intent, &drained))
+            .await?,
+    ))
+}
+
+fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
+    let (state, subject, verb) = (node.state(), intent.subject.as_str(), api::word(intent.verb));
+    let bad =
+        |text: String| Err(Problem::new(ProblemKind::BadRequest, text).next("steadfast preview --help"));
+    let missing = |kind: &str| {
+        Problem::new(ProblemKind::NotFound, format!("no {kind} named `{subject}`"))
+            .next(format!("steadfast {kind} list"))
+    };
+    match intent.verb.entry().subject {
+        SubjectKind::Nothing | SubjectKind::GroupOrAll | SubjectKind::NodeOrAll if subject.is_empty() => {
+            Ok(())
+        }
+        SubjectKind::Nothing => bad(format!("`{verb}` takes no subject")),
+        _ if subject.is_empty() => bad(format!("`{verb}` needs a subject")),
+        SubjectKind::Group | SubjectKind::GroupOrAll => groups::existing_group(node, subject).map(drop),
+        SubjectKind::Node | SubjectKind::NodeOrAll => {
+            state.member_named(&parse(subject)?).map(drop).ok_or_else(|| missing("node"))
+        }
+        SubjectKind::Resource => {
+            let Some((group, name)) = subject.split_once('/') else {
+                return bad(format!("`{verb}` needs GROUP/RESOURCE"));
+            };
+            let mut resources =
+                state.spec.group(&parse(group)?).into_iter().flat_map(|group| &group.resources);
+            resources.find(|one| one.name.as_str() == name).map(drop).ok_or_else(|| missing("resource"))
+        }
+        SubjectKind::Text => Ok(()),
+    }
+}
+
+/// The command as a shell takes it.
+fn command_line(intent: &Intent) -> String {
+    let quoted = |text: &str| match text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:".contains(c)) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', "'\\''")),
+    };
+    let arguments = intent.verb.entry().command.replace("{subject}", &quoted(&intent.subject));
+    let mut line = format!("steadfast {}", arguments.trim_end().trim_end_matches(" --node"));
+    if intent.verb.needs_reason() {
+        line += &format!(" --reason {}", quoted(reason(intent)));
+    }
+    if !intent.credentials.is_empty() {
+        line += &format!(" --credentials {}", quoted(&intent.credentials));
+    }
+    line
+}
+
+fn reason(intent: &Intent) -> &str {
+    if intent.reason.is_empty() { "WHY" } else { &intent.reason }
+}
+
+/// The effects that are no steps of a plan, or the refusal. `drained` gets the nodes that a rollout would drain in turn.
+async fn other_effects(
+    node: &Arc<Node>,
+    components: component_manager::Node,
+    actor: Actor,
+    intent: &Intent,
+    drained: &mut Vec<String>,
+) -> Result<Vec<String>, Failed> {
+    let (quorum, state) = (node.quorum(), node.state());
+    let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
+    match intent.verb {
+        _ if !quorum.in_reach() => Err(node.no_quorum(&quorum, false).into()),
+        Verb::Evict => Ok(nodes::can_be_spared(node, &parse(&intent.subject)?).map(|()| Vec::new())?),
+        Verb::ConfirmDown
+            if state.node_named(&parse(&intent.subject)?).is_some_and(|(id, _)| node.is_up(id)) =>
+        {
+            conflict(format!("node {} is not down: it is heard from", intent.subject))
+        }
+        Verb::RolloutPause | Verb::RolloutResume | Verb::RolloutAbort
+            if state.rollout.as_ref().is_none_or(|it| it.is_over()) =>
+        {
+            conflict("no rollout is under way".to_owned())
+        }
+        Verb::Repair => {
+            let request = RolloutRequest { dry_run: true, ..repair_request(intent) };
+            let Json(rollout) =
+                rollouts::start(State(node.clone()), Extension(components), Operator(actor), Body(request))
+                    .await?;
+            drained.extend(rollout.nodes.into_iter().map(|node| node.name));
+            Ok(vec![rollout.text])
+        }
+        Verb::Capture | Verb::Raise | Verb::Waive | Verb::Rollback => {
+            let draft = baseline_draft(node, components, actor, intent).await?;
+            drained.extend(
+                state.nodes.values().filter(|_| intent.verb == Verb::Rollback).map(|it| it.name.to_string()),
+            );
+            let changes = draft
+                .changes
+                .iter()
+                .map(|it| format!("{}: {} ({} → {})", it.path, it.direction, it.from, it.to));
+            Ok([format!("baseline {} is signed by the cluster", draft.generation)]
+                .into_iter()
+                .chain(changes)
+                .collect())
+        }
+        _ => Ok(Vec::new()),
+    }
+}
+
+pub(super) fn repair_request(intent: &Intent) -> RolloutRequest {
+    let nodes = Some(intent.subject.clone()).filter(|name| !name.is_empty()).into_iter().collect();
+    RolloutRequest { nodes, soak_s: SOAK_S, ..RolloutRequest::default() }
+}
+
+/// The next baseline, if the cluster's own signature is enough for it.
+pub(super) async fn baseline_draft(
+    node: &Arc<Node>,
+    components: component_manager::Node,
+    actor: Actor,
+    intent: &Intent,
+) -> Result<BaselineDraft, Failed> {
+    let mut wish = match intent.verb {
+        Verb::Capture => BaselineWish::new(BaselineKind::Capture),
+        Verb::Raise => BaselineWish::new(BaselineKind::Raise),
+        Verb::Rollback => BaselineWish::new(BaselineKind::Rollback),
+        _ => BaselineWish {
+            waive: vec![intent.subject.clone()],
+            hold_s: Some(86_400),
+            ..BaselineWish::new(BaselineKind::Rules)
+        },
+    };
+    wish.reason = intent.verb.needs_reason().then(|| reason(intent).to_owned());
+    let Json(draft) =
+        baseline::draft(State(node.clone()), Extension(components), Administrator(actor), Body(wish)).await?;
+    let refusal = match draft.signers_needed {
+        _ if draft.needless => "the present baseline says the same".to_owned(),
+        0 | 1 => return Ok(draft),
+        count => format!("it needs {count} signatures, which only the command line can make"),
+    };
+    Err(Problem::new(ProblemKind::Conflict, refusal).into())
+}

@@ -1,0 +1,178 @@
+//! The effects of a change on groups: the planner is given the cluster as the change would leave it.
+
+use crate::http::body::parse;
+use crate::http::routes::groups::destination;
+use api::verb::Verb;
+use api::{Destination, GroupEffect, Intent, PlanInputs, Preview, Problem};
+use model::GroupName;
+use model::desired::ClusterSpec;
+use model::stored::ClusterState;
+use node_runtime::planning::moves::refusal;
+use planner::hypothesis::Hypothesis;
+use planner::{Action, GroupReport, Outcome, Plan, Standing, State, Step, Takeover, View};
+use std::collections::BTreeMap;
+
+/// Completes a preview. `drained` are the nodes of a rollout, each of which is out of use in turn.
+pub(super) fn with_group_effects(
+    mut preview: Preview,
+    state: &ClusterState,
+    inputs: PlanInputs,
+    intent: &Intent,
+    drained: &[String],
+) -> Preview {
+    let PlanInputs { spec, mut view, .. } = inputs;
+    let group = intent.subject.split('/').next().unwrap_or_default();
+    if intent.verb == Verb::Move
+        && let Err(problem) = choose_destination(&mut preview, &spec, &mut view, intent)
+    {
+        preview.refusal.get_or_insert(problem.message);
+    }
+    suppose_for_groups(state, &spec, &mut view, intent);
+    suppose_for_node(&spec, &mut view, intent.verb, &intent.subject);
+    preview.groups = group_effects(&spec, &view, |name| name.as_str() == group);
+    for node in drained {
+        let mut then = view.clone();
+        suppose_for_node(&spec, &mut then, Verb::Drain, node);
+        preview.groups.extend(group_effects(&spec, &then, |_| false));
+    }
+    preview
+}
+
+fn choose_destination(
+    preview: &mut Preview,
+    spec: &ClusterSpec,
+    view: &mut View,
+    intent: &Intent,
+) -> Result<(), Problem> {
+    let group: GroupName = parse(&intent.subject)?;
+    let copies = view.groups.get(&group).map_or(&[][..], |known| &known.copies);
+    let has_roles = copies.iter().any(|copy| copy.primary);
+    let is_there =
+        |name| copies.iter().any(|copy| copy.owned && copy.node == name && copy.primary == has_roles);
+    let others = view.nodes.iter().filter(|node| !is_there(node.name.clone()));
+    preview.destinations = others
+        .map(|node| Destination {
+            node: node.name.to_string(),
+            refusal: refusal(spec, view, &group, &node.name),
+        })
+        .collect();
+    let asked = (!intent.to.is_empty()).then(|| parse(&intent.to)).transpose()?;
+    let to = destination(spec, view, &group, asked.as_ref())?;
+    preview.title += &format!(" to {to}");
+    preview.command += &format!(" --to {to}");
+    preview.to = Some(to.to_string());
+    view.groups.entry(group).or_default().asked = Some(to);
+    Ok(())
+}
+
+fn suppose_for_groups(state: &ClusterState, spec: &ClusterSpec, view: &mut View, intent: &Intent) {
+    let (name, resource) = intent.subject.split_once('/').unwrap_or((&intent.subject, ""));
+    for group in spec.groups.iter().filter(|group| name.is_empty() || group.name.as_str() == name) {
+        let known = view.groups.entry(group.name.clone()).or_default();
+        match intent.verb {
+            Verb::Online => (known.wanted_offline, known.failures, known.failovers) = Default::default(),
+            Verb::Offline => known.wanted_offline = true,
+            Verb::MaintenanceOn => known.maintenance = true,
+            // The maintenance of the cluster and that of a group end separately.
+            Verb::MaintenanceOff if name.is_empty() => {
+                known.maintenance = state.groups.get(&group.name).is_some_and(|record| record.maintenance);
+            }
+            Verb::MaintenanceOff => known.maintenance = state.maintenance,
+            Verb::Clear => {
+                let runs = known.copies.iter().any(|copy| copy.owned);
+                known.failures.retain(|failure| runs && failure.resource.as_str() != resource);
+            }
+            Verb::Restart => mark_changed(view, &group.name, resource),
+            Verb::Fail => {
+                let failure =
+                    resource.parse().map(|name| Hypothesis::Resource(Some(group.name.clone()), name));
+                let _ = failure.map(|failure| failure.apply(spec, view));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Has the planner restart a resource wherever it runs.
+pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
+    let copies = view.groups.get_mut(group).into_iter().flat_map(|known| &mut known.copies);
+    for (name, state) in copies.flat_map(|copy| &mut copy.resources) {
+        if name.as_str() == resource && *state == State::Online {
+            *state = State::Changed;
+        }
+    }
+}
+
+fn suppose_for_node(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
+    let Some(node) = view.nodes.iter_mut().find(|node| node.name.as_str() == name) else { return };
+    match verb {
+        Verb::ConfirmDown => {
+            let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
+            copies.filter(|copy| copy.node == node.name).for_each(|copy| copy.takeover = Takeover::Now);
+        }
+        _ if node.standing == Standing::Down => {}
+        Verb::Drain => node.standing = Standing::Draining,
+        Verb::Pause => node.standing = Standing::Paused,
+        Verb::Resume => node.standing = Standing::Up,
+        Verb::Evict => {
+            let lost = Hypothesis::Node(node.name.clone(), Standing::Down);
+            // Its vote goes with it, so the others keep their quorum: without networks the planner isolates nobody.
+            view.nodes.iter_mut().for_each(|node| node.networks.clear());
+            let _ = lost.apply(spec, view);
+        }
+        _ => {}
+    }
+}
+
+/// The groups that a plan touches, and of those that stay down the ones that the change `concerns`.
+pub(crate) fn group_effects(
+    spec: &ClusterSpec,
+    view: &View,
+    concerns: impl Fn(&GroupName) -> bool,
+) -> Vec<GroupEffect> {
+    let plan = planner::plan(spec, view);
+    let is_affected = |report: &&GroupReport| match report.outcome {
+        Outcome::Stays | Outcome::Frozen => false,
+        Outcome::Down => {
+            let mut copies = view.groups.get(&report.group).into_iter().flat_map(|known| &known.copies);
+            concerns(&report.group) || copies.any(|copy| copy.owned)
+        }
+        _ => true,
+    };
+    let effect = |report: &GroupReport| GroupEffect {
+        group: report.group.to_string(),
+        outcome: api::word(report.outcome),
+        nodes: report.places.iter().map(|place| place.node.to_string()).collect(),
+        reason: report.reason.clone(),
+        interruption_limit_ms: interruption_limit_ms(spec, &plan, &report.group),
+    };
+    plan.report.groups.iter().filter(is_affected).map(effect).collect()
+}
+
+/// The longest chain of time limits that ends in a step of the group, if the plan stops and starts it.
+fn interruption_limit_ms(spec: &ClusterSpec, plan: &Plan, group: &GroupName) -> Option<u64> {
+    let own = || plan.steps.iter().filter(|step| step.group == *group);
+    own().find(|step| step.action == Action::Stop).and(own().find(|step| step.action == Action::Start))?;
+    let limit_ms = |step: &Step| {
+        let resource = spec
+            .group(&step.group)?
+            .resources
+            .iter()
+            .find(|one| Some(&one.name) == step.resource.as_ref())?;
+        match step.action {
+            Action::Start => {
+                Some(resource.policy.online_within_ms.unwrap_or(execution::ONLINE_WITHIN.as_millis() as u64))
+            }
+            Action::Stop => Some(
+                resource.policy.offline_within_ms.unwrap_or(execution::OFFLINE_WITHIN.as_millis() as u64),
+            ),
+            _ => None,
+        }
+    };
+    let mut ends_ms: BTreeMap<usize, u64> = BTreeMap::new();
+    for step in &plan.steps {
+        let begins_ms = step.after.iter().filter_map(|id| ends_ms.get(id)).max().copied().unwrap_or(0);
+        ends_ms.insert(step.id, begins_ms + limit_ms(step).unwrap_or(0));
+    }
+    own().filter_map(|step| ends_ms.get(&step.id)).max().copied()
+}

@@ -1,0 +1,62 @@
+//! Takes a snapshot: everything that the pages show of one moment.
+
+use super::{Watcher, unless_leader_is_silent};
+use crate::http::compute;
+use crate::http::event_tails::TAIL;
+use crate::http::routes::events::merge;
+use crate::http::routes::plan::{leader_inputs, own_inputs};
+use api::{Components, Events, FindingShown, NodeComponents, Problem};
+use console::Snapshot;
+use doctor::facts::{Answers, facts};
+use model::stored::{ClusterState, EventRecord, FindingRecord, NodeRecord};
+use std::collections::BTreeSet;
+
+pub(super) async fn take(watcher: &Watcher) -> Result<Snapshot, Problem> {
+    let node = &watcher.node;
+    let (status, inputs, tails) = tokio::join!(
+        watcher.status(),
+        unless_leader_is_silent(node, leader_inputs(node)),
+        watcher.tails.current(node)
+    );
+    let (inputs, state) = (inputs.unwrap_or_else(|| own_inputs(node)), node.state());
+    compute::brief(move || {
+        let all = tails.values().flat_map(|tail| tail.iter().map(|event| EventRecord::clone(event)));
+        let events = Events { events: merge(all.collect(), &mut BTreeSet::new()), silent: Vec::new() };
+        let cut = tails.values().filter(|tail| tail.len() >= TAIL as usize);
+        let answers = Answers {
+            events: Some(events),
+            events_begin: cut.filter_map(|tail| Some(tail.first()?.time)).max(),
+            components: Some(reported_components(&state)),
+            inputs: Some(inputs.clone()),
+        };
+        let diagnoses = articles::diagnose(&facts(&status, &answers));
+        let (events, components) = (answers.events.unwrap_or_default().events, reported_components(&state));
+        Snapshot {
+            events,
+            diagnoses,
+            in_maintenance: state.maintenance,
+            ..Snapshot::new(status, inputs, components)
+        }
+    })
+    .await
+}
+
+/// The differences from the baseline that the nodes have written into the database. No node is asked.
+fn reported_components(state: &ClusterState) -> Components {
+    let finding = |it: &FindingRecord| FindingShown {
+        what: it.what.clone(),
+        class: it.class.clone(),
+        text: it.text.clone(),
+    };
+    let of_node = |record: &NodeRecord| NodeComponents {
+        node: record.name.to_string(),
+        subjects: Vec::new(),
+        components: Vec::new(),
+        findings: record.readiness.findings.iter().map(finding).collect(),
+        differ: record.readiness.count,
+        maintenance: record.readiness.maintenance,
+        troubles: Vec::new(),
+        stale: Default::default(),
+    };
+    Components { baseline: None, nodes: state.nodes.values().map(of_node).collect(), silent: Vec::new() }
+}

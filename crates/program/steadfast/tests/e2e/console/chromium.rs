@@ -1,0 +1,193 @@
+//! The console in real Chromium, against three real nodes: by mouse, by keyboard, without script, narrow and dark.
+
+// needs-packages: chromium
+
+use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::components::shelf::{Shelf, differs, is_running};
+use crate::e2e::rollouts::broken;
+use crate::e2e::witness::{FILE, online_on};
+use browser::Browser;
+use serde_json::json;
+
+/// Activates a link or a button.
+type Press = fn(&mut Browser, &str, &str);
+
+const VIOLATIONS: &str =
+    "axe.run({preload: false}).then(it => it.violations.map(v => v.id + ': ' + v.nodes[0].html))";
+
+fn chromium_on(desk: Node<'_>, test: &str) -> Option<Browser> {
+    if !browser::is_installed() {
+        lab::machine_lacks(test, "chromium");
+        return None;
+    }
+    if std::env::var_os("STEADFAST_AXE").is_none() {
+        lab::machine_lacks(&format!("the accessibility checks of {test}"), "axe-core (STEADFAST_AXE)");
+    }
+    Some(Browser::start(desk.host()))
+}
+
+/// Waits for a headline, and checks the page: it fits its window, its script has not failed, and axe finds nothing.
+#[track_caller]
+fn inspect(browser: &mut Browser, picture: &str, headline: &str) {
+    browser.wait_for_text("h1", headline);
+    if let Some(folder) = std::env::var_os("STEADFAST_SCREENSHOTS") {
+        std::fs::write(std::path::Path::new(&folder).join(format!("{picture}.png")), browser.screenshot())
+            .unwrap();
+    }
+    assert_eq!(
+        browser.evaluate("document.documentElement.scrollWidth <= innerWidth"),
+        true,
+        "{picture} is too wide"
+    );
+    assert_eq!(browser.script_errors, [""; 0], "{picture}");
+    if let Some(axe) = std::env::var_os("STEADFAST_AXE") {
+        // The page holds still while axe reads it.
+        browser.evaluate("window.liveFetch = fetch; window.fetch = () => Promise.reject()");
+        browser.evaluate(&std::fs::read_to_string(axe).unwrap());
+        assert_eq!(browser.evaluate(VIOLATIONS), json!([]), "{picture}");
+        browser.evaluate("window.fetch = liveFetch");
+    }
+}
+
+fn sign_in_by_link(browser: &mut Browser, node: Node<'_>) {
+    browser.open(node.ok("console").lines().next().unwrap());
+    browser.wait_for_text("nav", "Overview");
+}
+
+fn move_group(browser: &mut Browser, press: Press, group: &str, to: &str) {
+    press(browser, &format!("#group-{group}"), "Move…");
+    press(browser, ".card", to);
+    browser.wait_for_text("pre", &format!("steadfast group move {group} --to {to}"));
+    press(browser, "form", &format!("Move {group} to {to}"));
+}
+
+/// A group is moved, its owner is killed, and then the node of the page.
+fn bad_night(browser: &mut Browser, press: Press, [n1, n2, n3]: [Node<'_>; 3], look: &str) {
+    press(browser, "nav", "Overview");
+    move_group(browser, press, "web", "n2");
+    browser.wait_for_text("#group-web [data-label=n2]", "runs here");
+    inspect(browser, &format!("{look}-overview"), "Everything runs.");
+    n2.host().kill().unwrap();
+    browser.wait_for_text("#group-web td:not([data-label=n2])", "runs here");
+    inspect(browser, &format!("{look}-node-lost"), "Everything runs.");
+    crate::e2e::witness::boot(n2);
+    n3.until("n2 is back", |status| status.quorum.present == 3);
+    n1.host().kill().unwrap();
+    browser.wait_for_text("#gone", "n1 has not answered since");
+    inspect(browser, &format!("{look}-own-node-gone"), "");
+    press(browser, "#gone", "n3");
+    browser.wait_for_text("header:has(nav)", "as n3 sees it");
+    browser.wait_for_text("h1", "Everything runs.");
+    n2.host().kill().unwrap();
+    inspect(browser, &format!("{look}-no-quorum"), "n3 sees 1 of 3 votes");
+    assert_eq!(browser.evaluate("document.querySelectorAll('.button').length"), 0);
+}
+
+fn create_group_by_forms(browser: &mut Browser) {
+    browser.click("main", "Add a group");
+    browser.fill("name", "web");
+    browser.click("main", "Review");
+    browser.click("main", "Apply the change");
+    browser.click("#group-web", "Add a resource");
+    inspect(browser, "types", "Add a resource to web");
+    browser.click("main", "process");
+    browser.fill("name", "app");
+    browser.fill("command", "sleep\n1000");
+    browser.click("main", "Review");
+    browser.wait_for_text("[role=alert]", "absolute");
+    inspect(browser, "form", "Add a resource of type process");
+    browser.fill("command", "/bin/sleep\n1000");
+    browser.click("main", "Review");
+    inspect(browser, "review", "Apply this change?");
+    browser.wait_for_text("ins", "command = [\"/bin/sleep\", \"1000\"]");
+    browser.click("main", "Apply the change");
+    inspect(browser, "configuration", "Configuration");
+}
+
+#[test]
+fn by_mouse_a_newcomer_creates_a_group_reads_every_page_and_gets_through_a_bad_night() {
+    let cluster = hosts!(4);
+    let [n1, n2, n3, desk] = cluster.all();
+    let Some(browser) = &mut chromium_on(desk, test_name!()) else { return };
+    let address = format!("https://{}/console/", n1.address());
+    cluster.form(1..=3);
+    browser.open(&address);
+    inspect(browser, "sign-in", "Sign in");
+    sign_in_by_link(browser, n1);
+    inspect(browser, "no-groups", "Ready for the first group.");
+    create_group_by_forms(browser);
+    online_on(n1, n1);
+    for (picture, path, headline) in [
+        ("group", "group/web", "web is online on n1."),
+        ("node", "node/n1", "n1 is up."),
+        ("what-if", "what-if?if=node:n1=down", "If n1 is lost, nothing would stay down."),
+        ("preview", "do?verb=drain&subject=n1", "Drain n1?"),
+        ("text", "configuration/text", "The declarative file"),
+        ("events", "events?group=web", "Events"),
+    ] {
+        browser.open(&format!("{address}{path}"));
+        inspect(browser, picture, headline);
+    }
+    browser.click("main", "20901");
+    browser.wait_for_text("h2", "The plan of that moment");
+    inspect(browser, "event", "Event 20901");
+    browser.click("nav", "Access");
+    browser.fill("name", "wall");
+    browser.click("main", "Create an API token");
+    browser.wait_for_text("#secret", "sfa1_");
+    browser.click("main", "Back to Access");
+    inspect(browser, "access", "Access");
+    bad_night(browser, Browser::click, [n1, n2, n3], "light");
+}
+
+#[test]
+fn by_keyboard_on_a_dark_telephone_an_operator_gets_through_a_bad_night() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, n3, desk] = cluster.all();
+    let Some(browser) = &mut chromium_on(desk, test_name!()) else { return };
+    n1.apply(FILE).ok();
+    online_on(n1, n1);
+    browser.set_screen(390, "dark");
+    browser.call("Emulation.setScriptExecutionDisabled", &json!({"value": true}));
+    browser.open(&format!("https://{}/", n1.address()));
+    browser.fill("secret", n1.ok("credential create night --role operator").trim());
+    browser.tab_to_and_enter("main", "Sign in");
+    move_group(browser, Browser::tab_to_and_enter, "web", "n3");
+    online_on(n1, n3);
+
+    browser.call("Emulation.setScriptExecutionDisabled", &json!({"value": false}));
+    browser.tab_to_and_enter("#group-web", "web");
+    inspect(browser, "narrow-group", "web is online on n3.");
+    bad_night(browser, Browser::tab_to_and_enter, [n1, n2, n3], "narrow");
+}
+
+#[test]
+fn a_broken_component_is_shown_and_repaired_to_the_end() {
+    let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
+    let cluster = formed!(3);
+    is_running(&cluster, &shelf);
+    let [n1, n2, n3] = cluster.all();
+    let Some(browser) = &mut chromium_on(n2, test_name!()) else { return };
+    sign_in_by_link(browser, n1);
+    browser.click("nav", "Components");
+    browser.click("main", "Capture a baseline");
+    browser.click("main", "Capture a baseline");
+    browser.wait_for_text("h1", "All nodes have the validated components.");
+    browser.click("nav", "Overview");
+    broken(n3);
+    browser.wait_for_text("#group-db [data-label=n3]", "not ready");
+    inspect(browser, "broken-overview", "Everything runs.");
+    browser.set_screen(1180, "dark");
+    browser.click(".notice", "Why, and what to do");
+    inspect(browser, "article", "");
+    browser.click("nav", "Components");
+    inspect(browser, "components", "n3 differs from the baseline.");
+    browser.click("main", "Waive");
+    browser.wait_for_text("form", "Reason");
+    browser.click("nav", "Overview");
+    browser.click(".notice", "Repair");
+    browser.click("main", "Repair");
+    inspect(browser, "rollout", "The repair");
+    browser.wait_for_text("h1", "The repair is finished.");
+    eventually("nothing differs", || differs(n1, "n3").is_empty());
+}

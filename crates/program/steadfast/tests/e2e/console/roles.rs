@@ -1,0 +1,159 @@
+//! The API below the console: roles, origins and hosts on every route, previews, `if_revision`, assessments and metrics.
+
+use super::Browser;
+use crate::e2e::cluster::Node;
+use crate::e2e::cluster::ask::{Answer, exchange, request};
+use crate::e2e::witness::{FILE, online_on};
+use serde_json::Value;
+use std::io::{BufRead as _, BufReader, Write as _};
+
+/// The weakest role for a route, written down apart from the product: 0 viewer, 1 operator, 2 administrator.
+fn needed_role(method: &str, path: &str) -> usize {
+    let has_any = |parts: &[&str]| parts.iter().any(|part| path.contains(part));
+    match method {
+        "GET" if has_any(&["export", "tokens", "credentials", "sessions"]) => 2,
+        "GET" => 0,
+        _ if path == "/v1/console" => 0,
+        _ if has_any(&["groups/", "resources/", "maintenance", "rollout", "drain", "pause", "resume"]) => 1,
+        _ => 2,
+    }
+}
+
+fn send(node: Node<'_>, text: &str) -> Answer {
+    exchange(node.connect(&node.address(), &node.identity().ca_certificate, None), text)
+}
+
+fn routes() -> Vec<(String, String)> {
+    let document: Value = serde_json::from_str(api::OPENAPI).unwrap();
+    let paths = document["paths"].as_object().unwrap().iter();
+    let paths = paths.filter(|(path, _)| !path.ends_with("stream") && !path.ends_with("changes"));
+    paths
+        .flat_map(|(path, methods)| {
+            methods.as_object().unwrap().keys().map(|it| (it.to_uppercase(), path.replace(['{', '}'], "")))
+        })
+        .collect()
+}
+
+#[test]
+fn every_route_obeys_role_origin_host_and_revision() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    n1.apply(FILE).ok();
+    online_on(n1, n1);
+    for (rank, role) in ["viewer", "operator", "administrator"].into_iter().enumerate() {
+        let token = n1.ok(&format!("credential create {role} --role {role}"));
+        for (method, path) in routes() {
+            let text = |more: &str| {
+                let query = if method == "GET" { "" } else { "?if_revision=0" };
+                request(
+                    &method,
+                    &format!("{path}{query}"),
+                    &format!("authorization: Bearer {}\r\n{more}", token.trim()),
+                    "",
+                )
+            };
+            let answer = send(n1, &text(""));
+            assert_eq!(
+                answer.status == 403,
+                rank < needed_role(&method, &path),
+                "{role}: {method} {path}: {answer:?}"
+            );
+            assert!(rank == 2 || !answer.body.contains("open-sesame"), "{role} reads a parameter at {path}");
+            if method != "GET" {
+                assert!(
+                    answer.status == 403 || answer.problem().message.contains("revision"),
+                    "{path}: {answer:?}"
+                );
+                assert_eq!(send(n1, &text("origin: https://other.example\r\n")).status, 403, "{path}");
+            }
+            let rebound =
+                text("sec-fetch-site: same-origin\r\n").replace("host: steadfast", "host: other.example");
+            assert_eq!(send(n1, &rebound).status, 403, "{path}");
+        }
+        let mut browser = Browser { node: n1, from: n1, cookie: String::new() };
+        assert_eq!(browser.sign_in(token.trim()), 303);
+        assert_eq!(browser.get("/console/").contains("Move…"), rank > 0);
+        for (method, path, needed) in [
+            ("GET", "access", 2),
+            ("GET", "configuration", 2),
+            ("GET", "configuration/text", 2),
+            ("GET", "configuration/edit?section=resource&group=web&name=app", 2),
+            ("POST", "configuration/text", 2),
+            ("POST", "configuration/apply", 2),
+            ("POST", "access/token", 2),
+            ("POST", "do?verb=evict&subject=n1", 2),
+            ("POST", "do?verb=offline&subject=web", 1),
+        ] {
+            let answer = browser.send(
+                method,
+                &format!("/console/{path}"),
+                if method == "GET" { "" } else { "revision=0&text=" },
+            );
+            assert_eq!(answer.status == 403, rank < needed, "{role}: {path}: {answer:?}");
+        }
+    }
+}
+
+#[test]
+fn a_stream_of_changes_ends_with_its_credential() {
+    let cluster = formed!(1);
+    let [n1] = cluster.all();
+    let bearer =
+        format!("authorization: Bearer {}\r\n", n1.ok("credential create wall --role viewer").trim());
+    let mut stream = n1.connect(&n1.address(), &n1.identity().ca_certificate, None);
+    stream.write_all(request("GET", "/v1/changes", &bearer, "").as_bytes()).unwrap();
+    let mut lines = BufReader::new(stream)
+        .lines()
+        .map_while(Result::ok)
+        .filter(|line| line.starts_with("data:"))
+        .take(100);
+    assert!(lines.any(|line| line == "data: here"));
+    n1.ok("node pause n1");
+    assert!(lines.any(|line| line == "data: changed"));
+    n1.ok("credential revoke wall");
+    assert_eq!(lines.last().unwrap(), "data: refused");
+}
+
+#[test]
+fn previews_and_assessments_agree_with_the_command_line_and_with_what_happens() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    n1.apply(FILE).ok();
+    online_on(n2, n1);
+    let get = |path: &str| serde_json::from_str::<Value>(&n2.look(path).expect(path)).unwrap();
+    let printed = |command: &str| serde_json::from_str::<Value>(&n2.run(command).stdout).unwrap();
+    let outlook = get("/v1/verdicts");
+    assert_eq!(
+        (&outlook[0]["nodes"][1]["part"], &outlook[0]["takeover"][0]["terms"][0]["name"]),
+        (&"takes-over".into(), &"lease".into())
+    );
+    assert_eq!(get("/v1/check")["tried"], printed("check --json")["tried"]);
+    assert_eq!(get("/v1/doctor")["matches"], printed("doctor --json")["matches"]);
+    for (intent, words) in [
+        ("drain n1", "web moves to n2; it is down while it stops and starts, 4 min at most"),
+        ("evict n1", "to n2"),
+        ("offline web", "web stops"),
+        ("restart web/app", "web restarts on n1"),
+        ("maintenance-on", "no group moves"),
+    ] {
+        let preview = n2.ok(&format!("preview {intent}"));
+        assert!(preview.contains(words), "{intent}: {preview}");
+    }
+    n2.run("preview confirm-down n1").refused(&["it is heard from"]);
+    n2.run("preview move none").refused(&["no group named `none`"]);
+
+    // Of two changes that were decided at one revision, only one is made, whichever nodes take them.
+    let preview = n2.ok("preview move web --to n3");
+    let command = preview.lines().last().unwrap().trim_start_matches("steadfast ");
+    let racing = [n2.spawn(command), n3.spawn(&command.replace("n3", "n2"))];
+    assert_eq!(racing.map(|mut it| u8::from(it.wait().unwrap().success())).iter().sum::<u8>(), 1);
+    assert!(
+        n2.events("--group web").iter().all(|event| event.text.contains("web"))
+            && n2.events("--group none").is_empty()
+    );
+    let metrics = n3.look("/metrics").unwrap();
+    assert!(
+        metrics.contains("steadfast_group_state{cluster=\"shop\",group=\"web\",state=\"online\"} 1\n"),
+        "{metrics}"
+    );
+}
