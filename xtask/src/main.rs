@@ -6,8 +6,8 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "talking to a person is all it does")]
 
 mod cargo;
-mod deb;
 mod needs;
+mod packages;
 mod prereqs;
 mod suite;
 
@@ -21,7 +21,9 @@ Usage: cargo xtask TASK [ARGS]
   test --long   run the simulations with new seeds until Ctrl-C; print the seed that fails
   agents [WORDS]  run the whole life of installed OCF agents, all or those with a word in their names
   prereqs       install the packages that the tests need, where that is possible
-  deb [DIR]     build the Debian package into DIR, without one into the build's own folder
+  deb|rpm [--arch x86_64|aarch64] [DIR]
+                build a package into DIR, without one into the build's own folder
+  test-packages install, upgrade, remove and purge both packages on a clean root
   bench [ARGS]  build and run the benchmarks
   kernels [PACKAGES]
                 test gates, addresses and disks with kernels of Debian, in QEMU
@@ -41,8 +43,8 @@ fn main() -> ExitCode {
         ("agents", words) => suite::run_agents(words),
         ("demo", rest) => demo(rest, &args),
         ("bench", rest) => bench(rest),
-        ("deb", []) => deb::build(None),
-        ("deb", [into]) => deb::build(Some(into)),
+        ("deb" | "rpm", rest) => packages::build(task, rest),
+        ("test-packages", []) => packages::test(),
         ("kernels", packages) => kernels(packages),
         ("tidy", []) => cargo::run(&["test", "--package", "xtask"]),
         ("help" | "--help" | "-h", _) => {

@@ -26,7 +26,7 @@ enum Sign {
 
 /// Names of Debian and Ubuntu; both have all of them in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Sign); 35] = [
+const PACKAGES: [(&str, Sign); 37] = [
     ("aide", Sign::Program("aide")),
     ("apache2-bin", Sign::Program("apache2")),
     ("bind9", Sign::Program("named")),
@@ -36,6 +36,7 @@ const PACKAGES: [(&str, Sign); 35] = [
     ("chromium", Sign::Program("chromium")),
     ("conntrackd", Sign::Program("conntrackd")),
     ("corosync", Sign::Program("corosync")),
+    ("curl", Sign::Program("curl")),
     ("dosfstools", Sign::Program("mkfs.vfat")),
     ("drbd-utils", Sign::File("lib/ocf/resource.d/linbit/drbd")),
     ("e2fsprogs", Sign::Program("mkfs.ext4")),
@@ -47,6 +48,7 @@ const PACKAGES: [(&str, Sign); 35] = [
     ("libfaketime", Sign::Library("faketime/libfaketimeMT.so.1")),
     ("libnfs-utils", Sign::Program("nfs-ls")),
     ("mariadb-server", Sign::Program("mariadbd")),
+    ("mmdebstrap", Sign::Program("mmdebstrap")),
     ("nfs-ganesha", Sign::Program("ganesha.nfsd")),
     ("nfs-ganesha-vfs", Sign::Library("ganesha/libfsalvfs.so")),
     ("nftables", Sign::Program("nft")),

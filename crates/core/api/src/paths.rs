@@ -84,3 +84,5 @@ pub const CHANGES: &str = "/v1/changes";
 pub const SESSIONS: &str = "/v1/sessions";
 /// GET: metrics for Prometheus.
 pub const METRICS: &str = "/metrics";
+/// GET: the attributes in the database. POST: sets or removes one.
+pub const ATTRIBUTES: &str = "/v1/attributes";

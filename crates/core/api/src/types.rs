@@ -15,8 +15,9 @@ mod verbs;
 mod verdicts;
 
 pub use admin::{
-    Changed, ConsoleLink, CredentialForm, CredentialMade, CredentialRequest, CredentialShown, InitAnswer,
-    InitRequest, JoinCommand, JoinDone, SessionShown, TokenMade, TokenRequest, TokenShown, Upgraded,
+    Attribute, Changed, ConsoleLink, CredentialForm, CredentialMade, CredentialRequest, CredentialShown,
+    InitAnswer, InitRequest, JoinCommand, JoinDone, NodeProgram, RestartRequest, SessionShown, TokenMade,
+    TokenRequest, TokenShown, Upgraded,
 };
 pub use apply::{ApplyAnswer, ApplyRequest, Diagnostic, ExpectedTakeover, Export};
 pub use bundles::{BundleInstall, BundleOffered};

@@ -29,3 +29,16 @@ pub fn check_against(parsed: &Parsed, cluster: &ClusterName, members: &[NodeName
     }
     findings.into_list()
 }
+
+/// A warning if the file has parts that a cluster with this version of the protocol does not use yet.
+#[must_use]
+pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
+    let (spec, mut findings) = (&parsed.spec, Findings::new(&parsed.text));
+    let has_fence = spec.nodes.iter().any(|node| !node.fence.is_empty());
+    if version < 2 && (has_fence || !spec.notify.is_empty() || !spec.checks.is_empty()) {
+        let message =
+            "`fence`, `[[notify]]` and `[[check]]` have no effect until `steadfast cluster upgrade`";
+        findings.warning(&parsed.cluster_at, message);
+    }
+    findings.into_list()
+}

@@ -37,7 +37,7 @@ mod syntax;
 mod types;
 mod value;
 
-pub use against::check_against;
+pub use against::{check_against, check_protocol};
 pub use agents::{TypeDescriptions, check_agents, check_agents_unasked};
 pub use diagnostic::{Diagnostic, Severity, render};
 pub use diff::{Change, ChangeKind, Diff, Item, KeyChange, diff, interruptions};

@@ -83,7 +83,8 @@ pub fn parse(text: &str) -> Result<Parsed, Vec<Diagnostic>> {
         findings.error(&(at..at + 1), "not valid TOML: too many brackets are open here");
         return Err(findings.into_list());
     }
-    let Some(table) = syntax(text, &mut findings) else { return Err(findings.into_list()) };
+    let Some(mut table) = syntax(text, &mut findings) else { return Err(findings.into_list()) };
+    read::apply_defaults(&mut table, &mut findings);
     match document(text, &table, &mut findings) {
         Some(parsed) if !findings.has_errors() => Ok(Parsed { warnings: findings.into_list(), ..parsed }),
         _ => Err(findings.into_list()),
@@ -125,7 +126,7 @@ fn syntax<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>>
 /// `None` only where an error was found.
 fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Option<Parsed> {
     let root = Section::new(table, 0..0, "the file".to_owned());
-    root.only_keys(&["cluster", "node", "type", "group"], findings);
+    root.only_keys(&["cluster", "node", "type", "group", "defaults", "notify", "check"], findings);
     let cluster = read::cluster(&root, findings);
     let nodes = read::nodes(&root, findings);
     let types = read::types(&root, findings);
@@ -135,6 +136,7 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
     check::nodes(&nodes, findings);
     check::types(&types, findings);
     check::cluster(cluster.as_ref(), &groups, findings);
+    let (notify, checks) = (read::notify(&root, &groups, findings), read::checks(&root, findings));
     let mentions = mentions(&nodes, &groups);
     let agents =
         groups.iter().flat_map(|group| &group.resources).filter_map(|resource| resource.agent.clone());
@@ -142,10 +144,6 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
     let roles = groups.iter().filter_map(PlacedRoles::from_group).collect();
     let cluster = cluster?;
     let types = types.into_iter().map(placed).collect::<Option<Vec<_>>>()?;
-    let type_spec = |(name, library): &(At<TypeName>, AbsolutePath)| TypeSpec {
-        name: name.value.clone(),
-        library: library.clone(),
-    };
     let spec = ClusterSpec {
         profile: cluster.profile,
         stall_policy: cluster.stall_policy,
@@ -156,6 +154,8 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
         nodes: nodes.into_iter().map(|node| node.spec).collect(),
         types: types.iter().map(type_spec).collect(),
         groups: kept_apart(groups.into_iter().map(|group| group.spec).collect::<Option<_>>()?, &apart),
+        notify,
+        checks,
         places: Default::default(),
     };
     Some(Parsed {
@@ -198,4 +198,8 @@ fn names(placed: &[At<GroupName>]) -> Vec<GroupName> {
 
 fn placed(one: PlacedType) -> Option<(At<TypeName>, AbsolutePath)> {
     Some((one.name?, one.library?.value))
+}
+
+fn type_spec((name, library): &(At<TypeName>, AbsolutePath)) -> TypeSpec {
+    TypeSpec { name: name.value.clone(), library: library.clone() }
 }

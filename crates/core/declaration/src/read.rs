@@ -6,7 +6,9 @@
 mod care;
 mod clones;
 mod cluster;
+mod defaults;
 mod group;
+mod hooks;
 mod hours;
 mod keys;
 mod lists;
@@ -21,7 +23,9 @@ mod values;
 
 pub(crate) use clones::PlacedClones;
 pub(crate) use cluster::{PlacedCluster, cluster};
+pub(crate) use defaults::apply_defaults;
 pub(crate) use group::{PlacedGroup, groups};
+pub(crate) use hooks::{checks, notify};
 pub(crate) use node::{PlacedNode, nodes};
 pub(crate) use parameters::below_parameters;
 pub(crate) use resource::{PlacedAgent, PlacedResource, common_keys};

@@ -5,6 +5,7 @@ mod bounds;
 mod cases;
 mod diff;
 mod hints;
+mod hooks_and_defaults;
 mod properties;
 mod stored;
 mod syntax;

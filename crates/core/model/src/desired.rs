@@ -7,6 +7,7 @@
 mod device;
 mod exclusive_things;
 mod group;
+mod hooks;
 mod implied;
 mod local_data;
 mod places;
@@ -17,6 +18,7 @@ mod rule;
 pub use device::device_path;
 pub use exclusive_things::{ExclusiveThing, plain_path};
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
+pub use hooks::{Channel, CheckSpec, NotifySpec};
 pub use implied::ImpliedOrder;
 pub use places::Places;
 pub use placing::{
@@ -62,19 +64,26 @@ pub struct ClusterSpec {
     /// The groups.
     #[serde(default)]
     pub groups: Vec<GroupSpec>,
+    /// The recipients of events.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notify: Vec<NotifySpec>,
+    /// The checks that every node runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<CheckSpec>,
     /// Where to find them.
     #[serde(skip)]
     pub places: Places,
 }
 
 impl ClusterSpec {
-    /// Removes everything that may hold a password: all parameters of resources but those that decide placement.
+    /// Removes everything that may hold a password: hooks, and all parameters but those that decide placement.
     pub fn remove_secrets(&mut self) {
         const KEPT: [&str; 9] =
             ["address", "ip", "ipv6addr", "device", "directory", "mount_point", "fstype", "listen", "port"];
         for resource in self.groups.iter_mut().flat_map(|group| &mut group.resources) {
             resource.parameters.retain(|name, _| KEPT.contains(&name.as_str()));
         }
+        (self.notify, self.checks) = Default::default();
     }
 
     /// The group of this name.
@@ -93,6 +102,7 @@ impl ClusterSpec {
                 resource.policy.default_exclusive = false;
             }
             self.nodes.iter_mut().for_each(|node| node.fence.clear());
+            (self.notify, self.checks) = Default::default();
         }
         self
     }

@@ -25,6 +25,8 @@ pub use ids::{
     RolloutId, TokenId,
 };
 pub use moment::Moment;
-pub use names::{ClusterName, CredentialName, FailureDomain, GroupName, NodeName, ResourceName, TypeName};
+pub use names::{
+    ClusterName, CredentialName, FailureDomain, GroupName, HookName, NodeName, ResourceName, TypeName,
+};
 pub use secret::Secret;
 pub use time::Timestamp;

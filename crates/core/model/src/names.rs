@@ -142,6 +142,10 @@ name!(
     GroupName, "group name", is_word, WORD_RULE
 );
 name!(
+    /// The name of a `[[notify]]` or a `[[check]]`.
+    HookName, "name", is_word, WORD_RULE
+);
+name!(
     /// The name of a resource, unique in its group.
     ResourceName, "resource name", is_word, WORD_RULE
 );

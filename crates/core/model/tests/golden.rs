@@ -185,6 +185,34 @@ fn the_list_of_lives_is_read_and_written_back() {
 }
 
 #[test]
+fn recipients_and_checks_are_read_and_written_back() {
+    use model::desired::{Channel, CheckSpec, ClusterSpec, NotifySpec};
+    let (name, command) = (|| "ops".parse().unwrap(), || vec!["/bin/true".to_owned()]);
+    let channels = [
+        Channel::Command(command()),
+        Channel::Mail(vec!["root".into()]),
+        Channel::Webhook("http://a".into()),
+    ];
+    let groups = || vec!["web".parse().unwrap()];
+    let notify = channels.map(|channel| NotifySpec {
+        name: name(),
+        channel,
+        level: Some("error".into()),
+        events: vec![1135],
+        groups: groups(),
+    });
+    let checks = vec![CheckSpec {
+        name: name(),
+        command: command(),
+        interval_ms: 5_000,
+        timeout_ms: 10_000,
+        fall: 2,
+        rise: 3,
+    }];
+    check("hooks", &[ClusterSpec { notify: notify.into(), checks, ..ClusterSpec::default() }]);
+}
+
+#[test]
 fn a_heartbeat_keeps_its_layout() {
     let hex: String = samples::heartbeat().encode().iter().map(|byte| format!("{byte:02x}")).collect();
     let file = golden("heartbeat.v1.hex", &format!("{hex}\n"));

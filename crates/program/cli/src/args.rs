@@ -1,9 +1,9 @@
 //! The commands, noun and verb, and what is said when they are used wrongly.
 
 use crate::commands::{
-    apply, baseline, bundle, check, cluster, completion, component, credential, demo, doctor, events,
-    explain, group, guard, init, join, maintenance, man, node, plan, preview, quorum, repair, resource,
-    rollout, session, status, token, types,
+    apply, attribute, baseline, bundle, check, cluster, completion, component, credential, demo, doctor,
+    events, explain, group, guard, import, init, join, maintenance, man, node, notify, plan, preview, quorum,
+    repair, resource, rollout, session, status, token, types,
 };
 use crate::exit::Exit;
 use crate::settings::Global;
@@ -49,7 +49,8 @@ pub(crate) enum Command {
     Apply(apply::Args),
     /// Print the declarative file as it was applied, byte for byte
     Export,
-    /// Finish an upgrade of all nodes
+    Import(import::Args),
+    /// Upgrade all nodes, one at a time
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Set the third vote of two nodes, and go on after the majority was lost for good
@@ -65,6 +66,12 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Resource(resource::Command),
     Maintenance(maintenance::Args),
+    /// List, set and remove attributes of the cluster and of nodes
+    #[command(subcommand)]
+    Attribute(attribute::Command),
+    /// Test notifications
+    #[command(subcommand)]
+    Notify(notify::Command),
     /// List, show and test resource types
     #[command(subcommand)]
     Type(types::Command),

@@ -1,6 +1,7 @@
 //! The commands, one file each: what its arguments are, what it asks, what it prints.
 
 pub(crate) mod apply;
+pub(crate) mod attribute;
 pub(crate) mod baseline;
 pub(crate) mod bundle;
 pub(crate) mod check;
@@ -17,11 +18,13 @@ pub(crate) mod export;
 mod follow;
 pub(crate) mod group;
 pub(crate) mod guard;
+pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod maintenance;
 pub(crate) mod man;
 pub(crate) mod node;
+pub(crate) mod notify;
 pub(crate) mod plan;
 pub(crate) mod preview;
 pub(crate) mod quorum;
@@ -63,6 +66,9 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         Command::Plan(args) => plan::run(&args, context).await,
         Command::Preview(args) => preview::run(args, context).await,
         Command::Session(command) => session::run(command, context).await,
+        Command::Import(args) => import::run(&args, context),
+        Command::Attribute(command) => attribute::run(command, context).await,
+        Command::Notify(command) => notify::run(command, context).await,
         Command::Check(args) => check::run(&args, context).await,
         Command::Doctor(args) => doctor::run(args, context).await,
         Command::Explain(args) => explain::run(&args, context).await,

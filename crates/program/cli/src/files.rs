@@ -48,7 +48,7 @@ pub(crate) fn read_stdin(what: &str, bytes_max: u64) -> Result<String, Failure> 
 }
 
 /// Reads up to one byte more than allowed, so that too much is noticed and not read.
-fn read_bounded(from: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read_bounded(from: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(bytes_max + 1).read_to_end(&mut bytes)?;
     Ok(bytes)

@@ -24,6 +24,26 @@ fn every_global_option_is_a_declared_setting() {
     }
 }
 
+#[test]
+fn every_command_in_the_manual_is_understood() {
+    let top = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let pages = std::fs::read_dir(top.join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let text: String = pages.chain([top.join("README.md")]).flat_map(std::fs::read_to_string).collect();
+    let lines = text.split("```sh\n").skip(1).flat_map(|block| block.split("```").next().unwrap().lines());
+    let commands = lines
+        .flat_map(|line| line.split("&& "))
+        .filter_map(|line| line.trim().split(['#', '>', '<', '|', ';', '\\']).next());
+    let commands: Vec<_> = commands.filter(|line| line.starts_with("steadfast ")).collect();
+    let is_refused = |line: &&&str| {
+        // Spaces between quotes do not end a word.
+        let parts = line.split(if line.contains('\'') { '\'' } else { '"' }).enumerate();
+        let line: String = parts.map(|(index, part)| part.replace(' ', [" ", "_"][index % 2])).collect();
+        Cli::command().try_get_matches_from(line.split_whitespace()).is_err_and(|error| error.use_stderr())
+    };
+    assert!(commands.len() > 50);
+    assert_eq!(commands.iter().filter(is_refused).collect::<Vec<_>>(), [&""; 0]);
+}
+
 fn reference() -> String {
     let mut command = Cli::command();
     command.build();

@@ -12,7 +12,7 @@ use crate::snapshot::GROUPS_MAX;
 use crate::words::address;
 use api::verb::Verb;
 use maud::{Markup, html};
-use model::desired::{GroupSpec, ResourceSpec};
+use model::desired::{Channel, GroupSpec, NotifySpec, ResourceSpec};
 
 fn edit_button(frame: &Frame, section: &str, [group, name]: [&str; 2], label: &str) -> Markup {
     let target =
@@ -47,6 +47,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
         (group_filter(filter, groups.len(), spec.groups.len()))
         div { @for group in groups { (group_card(frame, group)) } }
         (card("Nodes and their fence devices", &table(&["Node", "Fence devices", ""], nodes)))
+        (card("Notifications", &table(&["Name", "Way", ""], spec.notify.iter().map(notify_row))))
         (card("Third vote", &third_vote(frame, snapshot.status.quorum.witness.as_deref())))
     };
     frame.page(Some(Section::Configuration), "Configuration", &main)
@@ -92,4 +93,23 @@ fn third_vote(frame: &Frame, present: Option<&str>) -> Markup {
             }
         }
     }
+}
+
+fn notify_row(recipient: &NotifySpec) -> Vec<Markup> {
+    let way = match &recipient.channel {
+        Channel::Command(_) => "command".to_owned(),
+        Channel::Mail(addresses) => format!("mail to {}", addresses.join(", ")),
+        Channel::Webhook(_) => "web hook".to_owned(),
+    };
+    let test = html! {
+        form method="post" action={ "/console/configuration/test/" (recipient.name) } { button type="submit" { "Send a test" } }
+    };
+    vec![html! { (recipient.name) }, html! { (way) }, test]
+}
+
+/// The page after a test of a notification.
+#[must_use]
+pub fn test_sent(frame: &Frame, text: &str) -> Markup {
+    let main = html! { h1 { "The test is on its way." } p .lead { (text) } a href="/console/configuration" { "Back to the configuration" } };
+    frame.still_page(Some(Section::Configuration), "Test", &main)
 }

@@ -12,14 +12,6 @@ use model::stored::EventRecord;
 /// Events at the foot of other pages.
 const LATEST: usize = 6;
 
-/// The group that an event is about.
-#[must_use]
-pub fn group_of(event: &EventRecord) -> Option<&str> {
-    let field = |name| event.fields.get(name)?.as_str();
-    let of_resource = || Some(field("resource")?.split_once('/')?.0);
-    field("group").or_else(of_resource).or_else(|| field("what")?.strip_prefix("group "))
-}
-
 /// The page of the events that a query has found.
 #[must_use]
 pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
@@ -69,7 +61,7 @@ pub(crate) fn rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Markup 
             @let time = event.time.to_string();
             @let date = time.get(..10).unwrap_or_default();
             @if std::mem::replace(&mut day, date.to_owned()) != date { li .day { (date) } }
-            @let about = group_of(event).map_or([("", ""); 2], |group| [("group", group), ("time", &time)]);
+            @let about = event.group().map_or([("", ""); 2], |group| [("group", group), ("time", &time)]);
             li id={ "event-" (event.node) "-" (event.seq) } {
                 time datetime=(time) { (time_of_day(&time)) }
                 (mark(&event.level).shape())

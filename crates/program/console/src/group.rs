@@ -1,7 +1,7 @@
 //! A group: why it is where it is, how long a takeover waits, and its resources.
 
 use crate::Snapshot;
-use crate::events::{group_of, latest};
+use crate::events::latest;
 use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
 use crate::matrix::part_words;
@@ -33,7 +33,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, outlook: &Gr
         (card("Why here, and why not elsewhere", &table(&["Node", "Part", "Why", ""], verdicts)))
         @if group.owner.is_some() { (card("If its node is lost", &takeover(group, &outlook.takeover))) }
         (card("Resources", &table(&["Resource", "Type", "State", ""], resources)))
-        (latest(snapshot, |event| group_of(event) == Some(name), &address("/console/events", &[("group", name)])))
+        (latest(snapshot, |event| event.group() == Some(name), &address("/console/events", &[("group", name)])))
     };
     frame.page(Some(Section::Overview), name, &main)
 }

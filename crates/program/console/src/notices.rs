@@ -61,7 +61,8 @@ fn diagnosis_notice(frame: &Frame, snapshot: &Snapshot, diagnosis: &Diagnosis) -
         _ => evidence_line(evidence),
     };
     let consequence = diagnosis.evidence.iter().find_map(|evidence| consequence(snapshot, evidence));
-    let mut lines: Vec<String> = consequence.into_iter().chain(diagnosis.evidence.iter().take(2).map(brief)).collect();
+    let mut lines: Vec<String> =
+        consequence.into_iter().chain(diagnosis.evidence.iter().take(2).map(brief)).collect();
     lines
         .extend((diagnosis.evidence.len() > 2).then(|| format!("and {} more", diagnosis.evidence.len() - 2)));
     // Later steps are for other cases, and need their text.

@@ -94,12 +94,28 @@ pub fn run(config_file: &Path) -> ExitCode {
         runtime.block_on(serve(config, is_real_time))
     });
     match started {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(RESTART) => start_installed_program(),
+        Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error}");
             ExitCode::FAILURE
         }
     }
+}
+
+/// The reason for a stop after which the installed program starts.
+const RESTART: &str = "`steadfast cluster upgrade`";
+
+/// The packaged unit starts the program again itself, with the settings of the new package.
+fn start_installed_program() -> ExitCode {
+    use std::os::unix::process::CommandExt as _;
+    if std::env::var("STEADFAST_RESTART").is_ok_and(|how| how == "exit") {
+        return ExitCode::SUCCESS;
+    }
+    let program = process::installed_program();
+    let error = std::process::Command::new(&program).args(std::env::args_os().skip(1)).exec();
+    tracing::error!("cannot start {}: {error}; install it again, and run `steadfast run`", program.display());
+    ExitCode::FAILURE
 }
 
 /// Writes the program's log to standard error, as `STEADFAST_LOG` wants it.
@@ -116,7 +132,8 @@ pub fn begin_logging() {
     let _ = log.try_init();
 }
 
-async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<(), StartError> {
+/// Serves until the daemon is to stop. Returns the reason.
+async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'static str, StartError> {
     // Before anything slow, so that a signal that arrives early is not lost.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -153,14 +170,21 @@ async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<(), 
     let reason = tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
+        () = node.restart_wanted.notified() => RESTART,
     };
-    let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
-    if tokio::time::timeout(STOP, lifecycle::stop(&node, reason)).await.is_err() {
+    stop_in_order(&node, reason).await;
+    Ok(reason)
+}
+
+async fn stop_in_order(node: &std::sync::Arc<Node>, reason: &str) {
+    if reason != RESTART {
+        let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
+    }
+    if tokio::time::timeout(STOP, lifecycle::stop(node, reason)).await.is_err() {
         tracing::error!(
             "stopping in order took longer than {STOP:?}; the daemon ends as it is, and nothing is lost"
         );
     }
-    Ok(())
 }
 
 /// Starts the parts that manage components.

@@ -22,6 +22,7 @@ pub mod force;
 mod hand_over;
 pub mod heartbeat;
 pub mod hello;
+pub mod hooks;
 pub mod leading;
 pub mod lifecycle;
 pub mod node;

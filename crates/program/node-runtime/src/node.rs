@@ -86,6 +86,8 @@ pub struct Node {
     pub confirmation: Confirmation,
     /// Woken when somebody is there who may not have been greeted yet.
     pub greeting_wanted: Notify,
+    /// Woken when the daemon is to stop in order and start the installed program.
+    pub restart_wanted: Notify,
     /// Set once, when the daemon ends: what was stopped then is not started again.
     pub ends: AtomicBool,
     engine: RwLock<Option<TheEngine>>,
@@ -146,6 +148,7 @@ impl Node {
             third_vote: ThirdVote::default(),
             confirmation: Confirmation::default(),
             greeting_wanted: Notify::new(),
+            restart_wanted: Notify::new(),
             ends: AtomicBool::new(false),
             engine: RwLock::new(None),
             peers: Mutex::new(PeerTable::new(timers.silence)),

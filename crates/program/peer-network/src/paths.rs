@@ -57,3 +57,10 @@ pub const JOIN_REQUEST: &str = "/join/v1/request";
 
 /// The header in which a node says which life of it is asking.
 pub const INCARNATION: &str = "x-steadfast-incarnation";
+
+/// The program that a node runs, and whether another one is installed.
+pub const PROGRAM: &str = "/peer/v1/program";
+/// Has a daemon stop in order and start the installed program.
+pub const RESTART: &str = "/peer/v1/restart";
+/// Has a node deliver a test notification.
+pub const TEST_NOTIFICATION: &str = "/peer/v1/test-notification";

@@ -42,12 +42,11 @@ impl Program {
     /// running one.
     #[must_use]
     pub fn plugin_host() -> Self {
-        let name = "steadfast-plugin-host";
         let running = std::env::current_exe().unwrap_or_default();
         Self {
             what: "plug-ins".to_owned(),
-            path: running.with_file_name(name),
-            shown_as: name.into(),
+            path: running.with_file_name(PLUGIN_HOST),
+            shown_as: PLUGIN_HOST.into(),
             args: Vec::new(),
         }
     }
@@ -61,11 +60,23 @@ impl Program {
     }
 }
 
+const PLUGIN_HOST: &str = "steadfast-plugin-host";
+
+/// `cargo install steadfast` leaves the plug-in host out.
+fn installation_advice(path: &Path) -> &'static str {
+    match path.ends_with(PLUGIN_HOST) && !path.exists() {
+        true => {
+            "; native plug-ins need it: install the package, or repeat your `cargo install` for `plugin-host`"
+        }
+        false => "",
+    }
+}
+
 /// The reasons for which a monitor was not started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The operating system refused.
-    #[error("the resource monitor {} cannot be run: {source}", path.display())]
+    #[error("the resource monitor {} cannot be run: {source}{}", path.display(), installation_advice(path))]
     Run {
         /// The program.
         path: PathBuf,

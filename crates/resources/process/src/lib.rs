@@ -23,6 +23,7 @@ mod enter;
 mod job;
 mod marked;
 mod output;
+mod own_program;
 mod record;
 mod run;
 mod start;
@@ -33,6 +34,7 @@ pub use cgroup::{Cgroup, CgroupError};
 pub use job::{Job, SpawnError, Started, User};
 pub use marked::Mark;
 pub use output::Output;
+pub use own_program::{installed_program, is_program_replaced};
 pub use run::{Ended, RunEnd, run};
 pub use watched::{Identity, Watched};
 

@@ -46,6 +46,8 @@ pub(crate) enum FigureGroup {
     ManyGroups,
     /// The web console in Chromium: first page, live updates, 100 open pages, 700 groups on 8 nodes
     Console,
+    /// Imports of Pacemaker's scheduler cases, from the folder that STEADFAST_PACEMAKER_CASES names
+    Import,
     /// Three nodes beside programs that leave no processor, and no disk, for others
     Busy,
     /// Clusters of 3, 9, 18 and 60 nodes on this machine that have nothing to do
@@ -107,6 +109,7 @@ impl FigureGroup {
             Self::LeaderLoss => "Loss of the leader",
             Self::ManyGroups => "Many groups at once",
             Self::Console => "The web console",
+            Self::Import => "Imports from Pacemaker",
             Self::Busy => "A busy machine",
             Self::Sizes => "Clusters of several sizes",
             Self::Timers => "Shorter timers than those of the profile `fast`",

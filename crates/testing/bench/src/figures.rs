@@ -8,6 +8,7 @@ pub(crate) mod failover;
 mod floor;
 pub(crate) mod guard;
 pub(crate) mod idle;
+pub(crate) mod import;
 pub(crate) mod leader_loss;
 pub(crate) mod many_groups;
 pub(crate) mod pacemaker;

@@ -34,8 +34,8 @@ use figures::failover::{
     self, cold, daemon as back, failed, fenced, lost, moved, owners, repaired, services, stall, stored,
 };
 use figures::{
-    busy, commit, components, console, guard, idle, leader_loss, many_groups, pacemaker, planner, resources,
-    sizes, start, status, timers, writers,
+    busy, commit, components, console, guard, idle, import, leader_loss, many_groups, pacemaker, planner,
+    resources, sizes, start, status, timers, writers,
 };
 use problem::Problem;
 use report::{Figure, Report};
@@ -138,6 +138,7 @@ async fn together(wanted: FigureGroup, place: &cluster::Place) -> Result<Vec<Fig
         FigureGroup::LeaderLoss => leader_loss::measure(place).await,
         FigureGroup::ManyGroups => many_groups::measure(place).await,
         FigureGroup::Console => console::measure(place).await,
+        FigureGroup::Import => import::measure(),
         FigureGroup::Busy => busy::measure(place).await,
         FigureGroup::Idle => idle::measure(place).await,
         FigureGroup::Resources => resources::measure(place).await,

@@ -38,7 +38,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub static TARGETS: [Target; 31] = [
+pub static TARGETS: [Target; 32] = [
     datagram::DATAGRAM,
     datagram::SEALED,
     join::TOKEN,
@@ -70,6 +70,7 @@ pub static TARGETS: [Target; 31] = [
     guard::APT_JSON,
     planner::PLANNER,
     texts::FENCE_DEVICE,
+    texts::IMPORT,
 ];
 
 /// The target of this name.

@@ -68,4 +68,5 @@ targets! {
     what_apts_command_line_says_is_read_safely: "guard-json",
     every_cluster_gets_a_plan_that_leads_to_rest: "planner",
     files_of_fence_devices_are_read_or_refused: "fence-device",
+    configurations_of_other_clusters_are_imported_or_refused: "import",
 }

@@ -8,13 +8,14 @@ use super::stream::EventStream;
 use super::{Client, ClientError};
 use crate::paths;
 use crate::{
-    ApplyAnswer, ApplyRequest, BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineInstall,
+    ApplyAnswer, ApplyRequest, Attribute, BaselineDiff, BaselineDiffQuery, BaselineDraft, BaselineInstall,
     BaselineQuery, BaselineShown, BaselineSummary, BaselineWish, BundleInstall, BundleOffered, Changed,
     Components, ConsoleLink, CredentialMade, CredentialRequest, CredentialShown, EventQuery, Events, Export,
     GroupShown, InitAnswer, InitRequest, Intent, JoinCommand, JoinDone, MaintenanceRequest, MoveRequest,
-    NodeShown, PlanInputs, PlanInputsQuery, PlansMade, PlansQuery, Preview, QuorumForce, ResourceVerb,
-    RolloutRequest, RolloutShown, RolloutStarted, SessionShown, SignerRequest, SignerShown, Status,
-    ThirdVoteRequest, ThirdVoteShown, TokenMade, TokenRequest, TokenShown, TypeShown, Types, Upgraded, Used,
+    NodeProgram, NodeShown, PlanInputs, PlanInputsQuery, PlansMade, PlansQuery, Preview, QuorumForce,
+    ResourceVerb, RestartRequest, RolloutRequest, RolloutShown, RolloutStarted, SessionShown, SignerRequest,
+    SignerShown, Status, ThirdVoteRequest, ThirdVoteShown, TokenMade, TokenRequest, TokenShown, TypeShown,
+    Types, Upgraded, Used,
 };
 use model::{CredentialName, GroupName, NodeName, TypeName};
 use std::path::PathBuf;
@@ -50,6 +51,31 @@ impl Client {
     /// The effect that a change would have.
     pub async fn preview(&self, intent: &Intent) -> Result<Preview, ClientError> {
         self.ask(Ask::get(with_query(paths::PREVIEW, intent), DESCRIBED_MAX)).await
+    }
+
+    /// The programs of the nodes that can say which they run.
+    pub async fn node_programs(&self) -> Result<Vec<NodeProgram>, ClientError> {
+        self.ask(Ask::get(paths::UPGRADE, READ_MAX)).await
+    }
+
+    /// Has a node stop in order and start the installed program.
+    pub async fn restart_node(&self, node: &str, request: &RestartRequest) -> Result<Changed, ClientError> {
+        self.ask(Ask::post(format!("{}/{node}/restart", paths::NODES), request, CLUSTER_MAX)).await
+    }
+
+    /// The attributes in the database.
+    pub async fn attributes(&self) -> Result<Vec<Attribute>, ClientError> {
+        self.ask(Ask::get(paths::ATTRIBUTES, READ_MAX)).await
+    }
+
+    /// Sets or removes an attribute.
+    pub async fn set_attribute(&self, attribute: &Attribute) -> Result<Changed, ClientError> {
+        self.ask(Ask::post(paths::ATTRIBUTES, attribute, CLUSTER_MAX)).await
+    }
+
+    /// Has every node deliver a test event to a recipient.
+    pub async fn test_notification(&self, name: &model::HookName) -> Result<Changed, ClientError> {
+        self.ask(Ask::act(format!("{}/notify/{name}/test", paths::V1), CLUSTER_MAX)).await
     }
 
     /// The sessions of browsers.

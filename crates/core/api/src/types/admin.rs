@@ -191,3 +191,35 @@ pub struct SessionShown {
     /// RFC 3339.
     pub began: String,
 }
+
+/// The program that a node runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeProgram {
+    /// The node.
+    pub node: String,
+    /// Whether another program was installed since its daemon started.
+    pub replaced: bool,
+    /// Whether it has a quorum, is not stopping, and the cluster knows this life of its daemon.
+    pub ready: bool,
+    /// The revision of its database.
+    pub revision: u64,
+}
+
+/// Restart a daemon with the installed program.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestartRequest {
+    /// Also if groups are down meanwhile, because no other node can take them.
+    #[serde(default)]
+    pub interrupt: bool,
+}
+
+/// An attribute in the cluster database, which rules and agents see.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Attribute {
+    /// Its name.
+    pub name: String,
+    /// Its value; null removes it.
+    pub value: Option<String>,
+    /// Its node; null: the whole cluster.
+    pub node: Option<String>,
+}

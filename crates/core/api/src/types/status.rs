@@ -237,6 +237,9 @@ pub struct GroupShown {
     pub if_lost: Option<super::ExpectedTakeover>,
     /// Its resources.
     pub resources: Vec<ResourceShown>,
+    /// Only of a clone with roles: the nodes whose copies are promoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primaries: Option<Vec<String>>,
 }
 
 /// A resource.

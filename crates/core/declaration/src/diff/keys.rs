@@ -7,8 +7,8 @@
 use crate::types;
 use crate::value::Ms;
 use model::desired::{
-    AnyOf, Clones, ClusterSpec, Effect, FoundTwice, GroupPolicy, GroupSpec, NodeSpec, OnFail, Place,
-    ResourcePolicy, ResourceSpec, Rule, TypeSpec, WhenNoneReady,
+    AnyOf, Channel, CheckSpec, Clones, ClusterSpec, Effect, FoundTwice, GroupPolicy, GroupSpec, NodeSpec,
+    NotifySpec, OnFail, Place, ResourcePolicy, ResourceSpec, Rule, TypeSpec, WhenNoneReady,
 };
 use std::fmt::Display;
 
@@ -24,7 +24,26 @@ pub(super) fn cluster_keys(spec: &ClusterSpec) -> Keys {
     keys.extend((when != WhenNoneReady::default()).then(|| key("when_none_ready", quoted(&when.as_str()))));
     let lists: Vec<String> = spec.one_at_a_time.iter().map(|list| texts(list)).collect();
     keys.extend((!lists.is_empty()).then(|| key("one_at_a_time", bracketed(&lists))));
+    keys.extend(spec.notify.iter().map(|one| entry("notify", &one.name, notify_value(one))));
+    keys.extend(spec.checks.iter().map(|one| entry("check", &one.name, check_value(one))));
     keys
+}
+
+fn notify_value(NotifySpec { name: _, channel, level, events, groups }: &NotifySpec) -> String {
+    let channel = match channel {
+        Channel::Command(command) => format!("command = {}", texts(command)),
+        Channel::Mail(addresses) => format!("mail = {}", texts(addresses)),
+        Channel::Webhook(url) => format!("webhook = {}", quoted(url)),
+    };
+    let level = level.as_ref().map(|level| format!(", level = {}", quoted(level))).unwrap_or_default();
+    format!("{{ {channel}{level}, events = {events:?}, groups = {} }}", texts(groups))
+}
+
+fn check_value(CheckSpec { name: _, command, interval_ms, timeout_ms, fall, rise }: &CheckSpec) -> String {
+    let (command, interval, timeout) = (texts(command), quoted(&Ms(*interval_ms)), quoted(&Ms(*timeout_ms)));
+    format!(
+        "{{ command = {command}, interval = {interval}, timeout = {timeout}, fall = {fall}, rise = {rise} }}"
+    )
 }
 
 pub(super) fn type_keys(one: &TypeSpec) -> Keys {

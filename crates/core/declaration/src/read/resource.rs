@@ -96,10 +96,10 @@ fn resource(
     let kind = section.required_text("type", example, findings).and_then(|kind| {
         existing_type(&kind, registered, findings).map(|value| At { value, span: kind.span })
     });
-    let depends_on = section.choices("depends_on", findings);
     let mut care = care(section, findings);
     let given = section.get("depends_on").and_then(|value| value.get_ref().as_array());
     care.value.unordered = given.is_some_and(|list| list.is_empty());
+    let depends_on = if care.value.unordered { Vec::new() } else { section.choices("depends_on", findings) };
     let words = [Exclusive::Gate, Exclusive::Process, Exclusive::None].map(|word| (word.as_str(), word));
     let exclusive = section.one_of("exclusive", &words, findings);
     let (parameters, agent) = match &kind {

@@ -28,3 +28,13 @@ pub struct EventRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
 }
+
+impl EventRecord {
+    /// The group that it is about.
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        let field = |name| self.fields.get(name)?.as_str();
+        let of_resource = || Some(field("resource")?.split_once('/')?.0);
+        field("group").or_else(of_resource).or_else(|| field("what")?.strip_prefix("group "))
+    }
+}

@@ -165,6 +165,8 @@ fn spec() -> ClusterSpec {
         ..plain("cache", Failback::Never)
     };
     ClusterSpec {
+        notify: Vec::new(),
+        checks: Vec::new(),
         when_none_ready: WhenNoneReady::Stay,
         profile: Profile::Fast,
         maintenance: true,

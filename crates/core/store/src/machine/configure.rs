@@ -92,6 +92,9 @@ fn summary(before: &ClusterSpec, after: &ClusterSpec) -> String {
     if before.types != after.types {
         parts.push("the types of plug-ins".to_owned());
     }
+    if (&before.notify, &before.checks) != (&after.notify, &after.checks) {
+        parts.push("notifications or checks".to_owned());
+    }
     if before.profile != after.profile {
         parts.push(format!("profile {}", after.profile));
     }

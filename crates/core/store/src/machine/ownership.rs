@@ -152,6 +152,7 @@ pub(super) fn set_primary(
 ) -> Verdict {
     let refused = |why: String| Rejection::NotPrimary { group: group.clone(), why };
     let clones = state.spec.group(group).and_then(|spec| spec.policy.clones);
+    let forgets_move = primary && state.speaks(2);
     let most = clones.map_or(0, |clones| clones.primaries as usize);
     let unknown = || Rejection::UnknownGroup { name: group.clone() };
     let record = state.groups.get_mut(group).ok_or_else(unknown)?;
@@ -168,6 +169,8 @@ pub(super) fn set_primary(
     if primary && others >= most {
         return Err(refused(format!("there are {others} already, and may be {most}")));
     }
+    // Otherwise the node that was asked for would take the role back when it returns.
+    record.asked.take_if(|asked| forgets_move && most == 1 && *asked != node);
     copy.primary = primary;
     Ok(Accepted::quietly().owned())
 }

@@ -25,6 +25,7 @@ pub(crate) enum Command {
     /// Move a group to another node
     ///
     /// Returns when it runs there. It stays there until something else is asked for, or it cannot be there.
+    /// Of a clone with roles, the copy on that node becomes the primary.
     Move {
         /// Its name
         #[arg(value_name = "GROUP")]
@@ -92,8 +93,12 @@ async fn relocate(
         return Ok(Exit::Done);
     }
     let is_there = |groups: &[GroupShown]| {
-        named(groups, name)
-            .is_some_and(|group| group.owner.as_deref() == Some(to.as_str()) && group.state == "online")
+        named(groups, name).is_some_and(|group| {
+            let is_primary =
+                group.primaries.as_ref().is_none_or(|all| all.iter().any(|node| node == to.as_str()));
+            let mut owners = group.owner.iter().flat_map(|owners| owners.split(", "));
+            is_primary && owners.any(|node| node == to.as_str()) && group.state == "online"
+        })
     };
     let undo = format!("steadfast group move {name} --cancel");
     wait(context, &changed, |group| group.name == name.as_str(), is_there, &undo).await

@@ -47,6 +47,7 @@ pub(crate) fn three_nodes() -> Status {
         state: "offline".to_owned(),
     };
     let group = GroupShown {
+        primaries: None,
         name: "web".to_owned(),
         state: "offline".to_owned(),
         owner: None,

@@ -1,8 +1,8 @@
 //! The description of the API, made from the routes themselves: nodes answer with the committed text of it.
 
 use super::routes::{
-    admin, apply, assessment, baseline, bundles, components, credentials, events, groups, nodes, plan,
-    preview, resources, rollouts, sessions, status, third_vote, types,
+    admin, apply, assessment, attributes, baseline, bundles, components, credentials, events, groups, nodes,
+    notifications, plan, preview, resources, restarts, rollouts, sessions, status, third_vote, types,
 };
 use utoipa::OpenApi;
 use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
@@ -77,6 +77,11 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         assessment::diagnose,
         assessment::changes,
         status::metrics,
+        restarts::programs,
+        restarts::restart,
+        attributes::list_attributes,
+        attributes::set_attribute,
+        notifications::test_notification,
     )
 )]
 struct Api;

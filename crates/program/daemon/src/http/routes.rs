@@ -3,6 +3,7 @@
 pub mod admin;
 pub mod apply;
 pub mod assessment;
+pub mod attributes;
 pub mod baseline;
 pub mod bundles;
 pub mod components;
@@ -12,10 +13,12 @@ pub mod events;
 mod execution;
 pub mod groups;
 pub mod nodes;
+pub mod notifications;
 mod peers;
 pub mod plan;
 pub mod preview;
 pub mod resources;
+pub mod restarts;
 pub mod rollouts;
 pub mod sessions;
 pub mod status;
@@ -47,6 +50,7 @@ const LARGEST_PEER_MESSAGE: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 20)
 pub(super) fn all(node: &Arc<Node>) -> Router<Arc<Node>> {
     let api = administrators()
         .merge(assessments())
+        .merge(upkeep())
         .layer(axum::middleware::from_fn(super::if_revision::serve_with_condition));
     Router::new()
         .merge(api.layer(DefaultBodyLimit::max(LARGEST_REQUEST)))
@@ -64,7 +68,6 @@ fn administrators() -> Router<Arc<Node>> {
         .route(paths::SESSIONS, get(sessions::list_sessions).delete(sessions::end_sessions))
         .route(paths::INIT, post(admin::init))
         .route(paths::JOIN, post(admin::join))
-        .route(paths::UPGRADE, post(admin::upgrade))
         .route(paths::QUORUM_FORCE, post(admin::force_quorum))
         .route(paths::THIRD_VOTE, get(third_vote::show).post(third_vote::set).delete(third_vote::clear))
         .route(paths::CONSOLE, post(admin::console_link))
@@ -108,6 +111,14 @@ fn administrators() -> Router<Arc<Node>> {
         .route("/v1/credentials/{name}", delete(credentials::revoke))
 }
 
+fn upkeep() -> Router<Arc<Node>> {
+    Router::new()
+        .route(paths::UPGRADE, get(restarts::programs).post(admin::upgrade))
+        .route("/v1/nodes/{name}/restart", post(restarts::restart))
+        .route(paths::ATTRIBUTES, get(attributes::list_attributes).post(attributes::set_attribute))
+        .route("/v1/notify/{name}/test", post(notifications::test_notification))
+}
+
 fn assessments() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::PREVIEW, get(preview::preview))
@@ -133,6 +144,9 @@ fn members() -> Router<Arc<Node>> {
         .route(peer_paths::ORDER, post(execution::order))
         .route(peer_paths::ORDERS, post(execution::orders))
         .route(peer_paths::PROPOSE, post(peers::propose))
+        .route(peer_paths::PROGRAM, post(restarts::program_of_this_node))
+        .route(peer_paths::RESTART, post(restarts::restart_this_node))
+        .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
         .route(peer_paths::HELLO, post(peers::hello))
         .route(peer_paths::MEMBERS, post(peers::members))
         .route(peer_paths::WITNESS, post(peers::witness))

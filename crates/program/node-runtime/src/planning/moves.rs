@@ -9,8 +9,11 @@ pub fn refusal(spec: &ClusterSpec, view: &View, group: &GroupName, to: &NodeName
     let mut asked = view.clone();
     asked.groups.entry(group.clone()).or_default().asked = Some(to.clone());
     let report = planner::explain(spec, &asked, group)?;
-    if report.places.iter().any(|place| place.node == *to) {
-        return None;
+    if let Some(place) = report.places.iter().find(|place| place.node == *to) {
+        let has_roles = spec.group(group)?.policy.clones.is_some_and(|clones| clones.primaries > 0);
+        let has_copy = view.groups.get(group)?.copies.iter().any(|copy| copy.owned && copy.node == *to);
+        let why = "its copy there cannot become primary: it is not up, its agent gives it no promotion score, or a rule forbids it";
+        return (has_roles && has_copy && !place.primary).then(|| why.to_owned());
     }
     let why = report.considered.iter().find(|one| one.node == *to).map(|one| one.reason.clone());
     Some(why.unwrap_or(report.reason))

@@ -21,7 +21,9 @@ pub fn view(node: &Node, state: &ClusterState, reports: &Reports) -> View {
             .chain(occupied.iter().cloned())
             .collect(),
         networks: networks(node, id, record),
-        attributes: attributes.remove(record.name.as_str()).unwrap_or_default(),
+        attributes: stored_attributes(state, record)
+            .chain(attributes.remove(record.name.as_str()).unwrap_or_default())
+            .collect(),
         ..NodeView::new(record.name.clone(), standing)
     });
     let standing = standings(node, state).map(|(id, _, standing)| (id, standing)).collect();
@@ -55,6 +57,18 @@ fn only_voter(node: &Node, state: &ClusterState) -> Option<model::NodeName> {
     let voters = (state.nodes.len() == 2).then(|| node.standing())??.voters;
     let voter = voters.first().filter(|_| voters.len() == 1)?;
     state.nodes.get(voter).map(|record| record.name.clone())
+}
+
+/// The attributes of the cluster that the file does not set for this node, then the node's own in the database.
+fn stored_attributes<'s>(
+    state: &'s ClusterState,
+    record: &'s NodeRecord,
+) -> impl Iterator<Item = (String, String)> {
+    let is_in_file = |name: &String| {
+        state.spec.nodes.iter().any(|it| it.name == record.name && it.attributes.contains_key(name))
+    };
+    let of_cluster = state.attributes.iter().filter(move |(name, _)| !is_in_file(name));
+    of_cluster.chain(&record.attributes).map(|(name, value)| (name.clone(), value.clone()))
 }
 
 /// The attributes that agents set, by node.

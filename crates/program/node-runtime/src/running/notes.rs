@@ -54,7 +54,7 @@ pub struct OwnNotes {
 pub(super) type KeptAttributes = BTreeMap<(Option<NodeName>, String), String>;
 
 /// Keeps a note of an agent on this node, and sends it to all others.
-pub(super) fn share(node: &Arc<Node>, note: &Note) {
+pub(crate) fn share(node: &Arc<Node>, note: &Note) {
     match note {
         Note::ClusterAttribute { name, value } => return write_for_cluster(node, name, value),
         Note::Attribute { node: whose, name, value, lasting: true } => keep(node, whose, name, value),

@@ -188,8 +188,18 @@ impl Known<'_> {
                 }
             }),
             if_lost: self.if_lost(spec, record),
+            primaries: self.primaries(spec),
             resources,
         }
+    }
+
+    fn primaries(&self, spec: &GroupSpec) -> Option<Vec<String>> {
+        spec.policy.clones.filter(|clones| clones.primaries > 0)?;
+        let promoted = self
+            .reports
+            .iter()
+            .filter(|report| report.groups.get(&spec.name).is_some_and(|copy| copy.primary));
+        Some(promoted.map(|report| self.node.book.name(report.node)).collect())
     }
 
     /// The takeover of a group that somebody owns and another node may have.

@@ -39,7 +39,12 @@ pub(super) fn missing() -> Result<Option<String>, Failed> {
     }
     let host = super::machines::program()?.with_file_name("steadfast-plugin-host");
     let is_built = Path::new(&host).exists();
-    let what = || format!("{} is not there; `cargo build --package plugin-host`", host.display());
+    let what = || {
+        format!(
+            "{} is not there; repeat your `cargo build` or `cargo install` for `plugin-host`",
+            host.display()
+        )
+    };
     Ok((!is_built).then(what))
 }
 

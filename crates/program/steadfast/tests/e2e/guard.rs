@@ -17,8 +17,8 @@ fn package(shelf: &Shelf) -> PathBuf {
         std::fs::write(&path, format!("#!/bin/sh\nexec {} \"$@\"\n", real.display())).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
     }
-    let build = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../packaging/deb/build");
-    let output = Command::new(build).args([&binaries, &shelf.path("built")]).output().unwrap();
+    let build = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../packaging/build");
+    let output = Command::new(build).arg("deb").args([&binaries, &shelf.path("built")]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let built = PathBuf::from(String::from_utf8(output.stdout).unwrap().trim());
     let path = shelf.path("steadfast.deb");

@@ -207,6 +207,43 @@ fn a_leader_is_upgraded_first_and_a_released_node_joins_it_again() {
     assert_eq!(referee.end().several(), [], "several answered for one address");
 }
 
+#[test]
+fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
+    let Some(released) = Released::find(test_name!()) else { return };
+    let cluster = hosts!(4);
+    let referee = released.serving(&cluster);
+    let [n1, n2, n3, _] = cluster.all();
+    let members = [n1, n2, n3];
+    let mut acknowledged = BTreeSet::new();
+    std::thread::scope(|scope| {
+        let upgrades = scope.spawn(|| {
+            for (node, is_upgrade) in
+                members.into_iter().flat_map(|node| [(node, true), (node, false), (node, true)])
+            {
+                eventually("the node has the group", || {
+                    node.run(&format!("group move web --to {}", node.name())).code == Some(0)
+                });
+                eventually("it answers", || referee.latest() == Some(node.host().number()));
+                drop(if is_upgrade { upgrade(node) } else { released.restart(node) });
+            }
+        });
+        for (number, node) in members.iter().cycle().enumerate().take_while(|_| !upgrades.is_finished()) {
+            let name = format!("c{number}");
+            acknowledged
+                .extend((node.run(&format!("credential create {name}")).code == Some(0)).then_some(name));
+        }
+    });
+    cluster.settled(&members);
+    let early = n1.apply(&format!("{FILE}[[notify]]\nname = 'ops'\nmail = ['root']")).exited(0);
+    assert!(early.stderr.contains("no effect until `steadfast cluster upgrade`"), "{}", early.stderr);
+    assert!(!acknowledged.is_empty());
+    for node in members {
+        let shown: Vec<CredentialShown> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
+        assert!(acknowledged.is_subset(&shown.into_iter().map(|it| it.name).collect()), "{}", node.name());
+    }
+    assert_eq!(referee.end().several(), [], "several answered for one address");
+}
+
 /// The released program on a node of an upgraded cluster: it says why it takes no part, and harms nobody.
 fn goes_back(released: &Released, cluster: &Cluster, node: Node<'_>) {
     let [n1, n2, n3, _] = cluster.all();

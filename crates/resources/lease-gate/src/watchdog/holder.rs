@@ -50,7 +50,9 @@ impl Holder {
         if !KNOWS_ITS_TASK.load(Ordering::Relaxed) {
             return Ok(Self(None));
         }
-        let mut command = Command::new(std::env::current_exe()?);
+        // A package may have replaced the file.
+        let program = std::env::current_exe().ok().filter(|path| path.exists());
+        let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
         command.arg0(NAME).env_clear().process_group(0).current_dir("/");
         command.stdin(Stdio::from(device)).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().map(Some).map(Self)

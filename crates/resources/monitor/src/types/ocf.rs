@@ -40,7 +40,8 @@ pub(crate) struct Ocf(Arc<Shared>);
 impl Ocf {
     /// Where the standard has them.
     pub(crate) fn of_this_machine() -> Self {
-        let tools = std::env::current_exe().unwrap_or_else(|_| "/proc/self/exe".into());
+        // Not the link in /proc, which agents cannot follow as the user of their service.
+        let tools = ::process::installed_program();
         Self::at("/usr/lib/ocf".into(), "/run/resource-agents".into(), tools)
     }
 

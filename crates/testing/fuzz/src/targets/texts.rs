@@ -85,3 +85,32 @@ pub(super) const FENCE_DEVICE: Target = Target {
     },
     words: &["agent=", "action=", "pcmk_off_retries=", "../"],
 };
+
+/// The input of `steadfast import`.
+pub(super) const IMPORT: Target = Target {
+    name: "import",
+    reads: "a configuration of Pacemaker or keepalived",
+    run: |bytes| match importer::import(&importer::decode(bytes)) {
+        Ok(import) => {
+            if let Some((state, spec)) = import.state.as_ref().zip(import.spec.as_ref()) {
+                drop(state.planned_placement(spec, planner::Now::at(0, 0)));
+            }
+            ensure(import.findings.iter().all(|it| it.line > 0), "a finding has no line")
+        }
+        Err(unreadable) => ensure(unreadable.line > 0, "a refusal has no line"),
+    },
+    seeds: || corpus::files(&["program/importer/tests/samples"]),
+    words: &[
+        "id-ref=\"web\" ",
+        "-INFINITY",
+        "<rule>",
+        "( ",
+        " )",
+        "\\\n",
+        " {\n",
+        "}\n",
+        " or ",
+        ":Master",
+        "&#10;",
+    ],
+};

@@ -144,7 +144,8 @@ fn plugin(library: &Path) -> Result<Program, Failure> {
     let library = std::path::absolute(library).unwrap_or_else(|_| library.to_owned());
     let program = Program::plugin_host().with_library(&library);
     let check = elf::check_in(&elf::Search::of_this_machine(), Some(&program.path), &library);
-    if check.is_good() {
+    // The start of a missing plug-in host fails with the advice how to install it.
+    if check.is_good() || !program.path.exists() {
         return Ok(program);
     }
     let failure = Failure::new(format!("the plug-in {} cannot be loaded", library.display()));

@@ -118,6 +118,7 @@ impl Compared {
         let members: Vec<_> = state.nodes.values().map(|record| record.name.clone()).collect();
         let mut against = declaration::check_against(&parsed, here, &members);
         against.extend(declaration::check_agents(&parsed, agents));
+        against.extend(declaration::check_protocol(&parsed, state.version()));
         let changed = text != current_text(state);
         let asked = parsed.spec.for_protocol(state.version());
         // A text that is there already is not written again, whatever this version reads in it.

@@ -63,6 +63,7 @@ pub(super) fn routes(node: &Arc<Node>) -> Router<Arc<Node>> {
         .route("/console/what-if", get(pages::what_if))
         .route("/console/changes", get(pages::changes))
         .route("/console/do", get(verbs::preview).post(verbs::confirm))
+        .route("/console/configuration/test/{name}", post(configuration::test_notification))
         .route("/console/access", get(access::list))
         .route("/console/access/credential", post(access::create_credential))
         .route("/console/access/token", post(access::create_token))

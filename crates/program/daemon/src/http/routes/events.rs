@@ -75,7 +75,7 @@ impl EventFilter {
         self.since.is_none_or(|since| event.time >= since)
             && self.query.id.is_none_or(|id| event.id == id)
             && self.query.node.as_ref().is_none_or(|node| event.node.as_str() == node)
-            && self.query.group.as_ref().is_none_or(|group| console::events::group_of(event) == Some(group))
+            && self.query.group.as_ref().is_none_or(|group| event.group() == Some(group))
             && self.level.is_none_or(|level| self::level(&event.level).is_some_and(|of| of >= level))
     }
 

@@ -113,7 +113,9 @@ pub(super) fn destination(
     }
     let known = view.groups.get(group);
     let is_here = |name: &NodeName| {
-        known.is_some_and(|known| known.copies.iter().any(|copy| copy.owned && copy.node == *name))
+        let copies = known.map_or(&[][..], |known| &known.copies);
+        let has_primary = copies.iter().any(|copy| copy.primary);
+        copies.iter().any(|copy| copy.owned && copy.node == *name && copy.primary == has_primary)
     };
     let preferred = spec.group(group).map_or(&[][..], |spec| &spec.preferred_owners);
     let others = view.nodes.iter().map(|node| &node.name).filter(|name| !preferred.contains(name));

@@ -10,7 +10,7 @@ use crate::http::problem::Failed;
 use crate::http::routes::apply::{self as applying, current_text};
 use crate::http::routes::plan::leader_inputs;
 use crate::http::routes::preview::effects::{group_effects, mark_changed};
-use crate::http::routes::types;
+use crate::http::routes::{notifications, types};
 use api::{ApplyRequest, GroupEffect, PlanInputs, Problem, ProblemKind, TypeQuery};
 use axum::Json;
 use axum::extract::{Form, Path};
@@ -223,4 +223,10 @@ pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page 
         Err(Failed(problem)) => return Ok(refused_text(&visitor, &text, &problem)),
     }
     Ok(redirect("/console/configuration"))
+}
+
+pub(super) async fn test_notification(visitor: Visitor, name: Path<String>) -> Page {
+    let Json(sent) =
+        notifications::test_notification(visitor.state(), visitor.as_administrator(PAGE)?, name).await?;
+    Ok(html(StatusCode::OK, console::configuration::test_sent(&visitor.frame(), &sent.text)))
 }

@@ -1,0 +1,67 @@
+//! `[defaults.group]` and `[defaults.resource]`: their keys are copied into every section that lacks them.
+
+use super::Section;
+use crate::findings::Findings;
+use toml::de::{DeTable, DeValue};
+
+const OF_GROUPS: [&str; 10] = [
+    "preferred_owners",
+    "possible_owners",
+    "scores",
+    "stickiness",
+    "failback",
+    "priority",
+    "apart_by",
+    "restarts",
+    "failovers",
+    "found_twice",
+];
+
+const OF_RESOURCES: [&str; 5] = ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within"];
+
+/// Copies the defaults. The copies keep their places in the text, so a mistake is reported where it was written.
+pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>) {
+    check_keys(file, findings);
+    let defaults = |kind: &str| file.get("defaults")?.get_ref().get(kind)?.get_ref().as_table().cloned();
+    let (of_groups, of_resources) =
+        (defaults("group").unwrap_or_default(), defaults("resource").unwrap_or_default());
+    for group in sections(file, "group") {
+        fill(group, &of_groups, &OF_GROUPS);
+        sections(group, "resource")
+            .into_iter()
+            .for_each(|resource| fill(resource, &of_resources, &OF_RESOURCES));
+    }
+}
+
+fn check_keys(file: &DeTable<'_>, findings: &mut Findings<'_>) {
+    let root = Section::new(file, 0..0, "the file".to_owned());
+    let Some((table, span)) = root.table("defaults", "defaults", findings) else { return };
+    let only = |section: &Section<'_>, keys: &[&str], findings: &mut Findings<'_>| {
+        for (key, _) in section.entries().iter().filter(|(key, _)| !keys.contains(&key.value)) {
+            section.unknown_key(&section.what, key, keys, findings);
+        }
+    };
+    let defaults = Section::new(table, span, "`[defaults]`".to_owned());
+    only(&defaults, &["group", "resource"], findings);
+    for (kind, keys) in [("group", &OF_GROUPS[..]), ("resource", &OF_RESOURCES)] {
+        if let Some((table, span)) = defaults.table(kind, &format!("defaults.{kind}"), findings) {
+            only(&Section::new(table, span, format!("`[defaults.{kind}]`")), keys, findings);
+        }
+    }
+}
+
+fn sections<'t, 'i>(parent: &'t mut DeTable<'i>, key: &str) -> Vec<&'t mut DeTable<'i>> {
+    let Some(DeValue::Array(items)) = parent.get_mut(key).map(toml::Spanned::get_mut) else {
+        return Vec::new();
+    };
+    items
+        .iter_mut()
+        .filter_map(|item| if let DeValue::Table(table) = item.get_mut() { Some(table) } else { None })
+        .collect()
+}
+
+fn fill<'i>(section: &mut DeTable<'i>, defaults: &DeTable<'i>, keys: &[&str]) {
+    for (key, value) in defaults.iter().filter(|(key, _)| keys.contains(&key.get_ref().as_ref())) {
+        section.entry(key.clone()).or_insert_with(|| value.clone());
+    }
+}

@@ -1,0 +1,172 @@
+//! `[[notify]]` and `[[check]]`.
+
+use super::{PlacedGroup, Section};
+use crate::findings::Findings;
+use crate::place::At;
+use crate::types::Kind;
+use model::desired::{Channel, CheckSpec, NotifySpec, Value};
+use model::{GroupName, HookName};
+use std::collections::BTreeSet;
+
+/// Of each kind. Each runs a process on every node.
+const HOOKS_MAX: usize = 64;
+
+/// The event that tells of a group's new node.
+const GROUP_OWNED: u32 = 20_901;
+
+const CHANNELS: [&str; 3] = ["command", "mail", "webhook"];
+
+/// The sections of a kind that have a name of their own.
+fn named_sections<'a>(
+    root: &Section<'a>,
+    kind: &str,
+    keys: &[&str],
+    findings: &mut Findings<'_>,
+) -> Vec<(HookName, Section<'a>)> {
+    let (mut names, mut sections) = (BTreeSet::new(), Vec::new());
+    for (table, span) in root.tables(kind, kind, findings) {
+        let section = Section::named(table, span, kind);
+        section.only_keys(keys, findings);
+        let Some(name) = section.required::<HookName>("name", "a name, such as name = \"web\"", findings)
+        else {
+            continue;
+        };
+        if !names.insert(name.value.clone()) {
+            findings.error(&name.span, format!("a second {kind} named `{}`", name.value));
+        } else if names.len() > HOOKS_MAX {
+            findings.error(&name.span, format!("at most {HOOKS_MAX} `[[{kind}]]` are accepted"));
+        }
+        sections.push((name.value, section));
+    }
+    sections
+}
+
+fn list(section: &Section<'_>, key: &str, kind: Kind, findings: &mut Findings<'_>) -> Option<Vec<String>> {
+    match kind.read(section.get(key)?) {
+        Ok(Value::List(items)) => Some(items),
+        Ok(_) => None,
+        Err(wrong) => {
+            findings.error_with(
+                &wrong.span,
+                format!("`{key}` of {} must be {kind}", section.what),
+                wrong.instead,
+            );
+            None
+        }
+    }
+}
+
+pub(crate) fn checks(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<CheckSpec> {
+    let sections =
+        named_sections(root, "check", &["name", "command", "interval", "timeout", "fall", "rise"], findings);
+    let check = |(name, section): (HookName, Section<'_>)| {
+        if section.get("command").is_none() {
+            findings.error(&section.span, format!("{} needs a `command`: {}", section.what, Kind::Command));
+        }
+        let [interval_ms, timeout_ms] = [("interval", 5_000), ("timeout", 10_000)].map(|(key, usual)| {
+            section.duration(key, 100..=3_600_000, findings).map_or(usual, |at| at.value)
+        });
+        let [fall, rise] =
+            ["fall", "rise"].map(|key| section.number(key, 1..=100, findings).map_or(1, |at| at.value));
+        Some(CheckSpec {
+            name,
+            command: list(&section, "command", Kind::Command, findings)?,
+            interval_ms,
+            timeout_ms,
+            fall,
+            rise,
+        })
+    };
+    sections.into_iter().filter_map(check).collect()
+}
+
+pub(crate) fn notify(
+    root: &Section<'_>,
+    groups: &[PlacedGroup],
+    findings: &mut Findings<'_>,
+) -> Vec<NotifySpec> {
+    let sections = named_sections(
+        root,
+        "notify",
+        &["name", "command", "mail", "webhook", "level", "events", "groups"],
+        findings,
+    );
+    let known = || groups.iter().filter_map(|group| Some(group.name.as_ref()?.value.as_str()));
+    let recipient = |(name, section): (HookName, Section<'_>)| {
+        let levels = ["information", "warning", "error", "critical"].map(|word| (word, word));
+        let (level, events) =
+            match (section.one_of("level", &levels, findings), event_numbers(&section, findings)) {
+                (None, None) => (Some("warning"), vec![GROUP_OWNED]),
+                (level, events) => (level, events.unwrap_or_default()),
+            };
+        let named: Vec<At<GroupName>> = section.names("groups", findings);
+        for name in named.iter().filter(|name| !known().any(|it| it == name.value.as_str())) {
+            let message = format!(
+                "`groups` of {} names `{}`, and there is no such group in the file",
+                section.what, name.value
+            );
+            findings.error_near(&name.span, message, name.value.as_str(), known());
+        }
+        let groups = named.into_iter().map(|name| name.value).collect();
+        Some(NotifySpec {
+            name,
+            channel: channel(&section, findings)?,
+            level: level.map(str::to_owned),
+            events,
+            groups,
+        })
+    };
+    sections.into_iter().filter_map(recipient).collect()
+}
+
+fn event_numbers(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Vec<u32>> {
+    let value = section.get("events")?;
+    let number = |item| match (Kind::Number { min: 1_000, max: 99_999 }).read(item) {
+        Ok(Value::Number(number)) => u32::try_from(number).ok(),
+        _ => None,
+    };
+    let numbers: Option<Vec<u32>> =
+        value.get_ref().as_array().and_then(|items| items.iter().map(number).collect());
+    if numbers.is_none() {
+        findings.error(
+            &value.span(),
+            format!("`events` of {} must be a list of event numbers, such as [1135, 1205]", section.what),
+        );
+    }
+    numbers
+}
+
+fn channel(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel> {
+    let given: Vec<_> =
+        CHANNELS.into_iter().filter_map(|key| Some((key, section.get(key)?.span()))).collect();
+    let [(key, span)] = given.as_slice() else {
+        findings.error(
+            &section.span,
+            format!("{} needs exactly one of `command`, `mail` and `webhook`", section.what),
+        );
+        return None;
+    };
+    let is_plain =
+        |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic() && !"\"\\<>".contains(c));
+    let expected = match *key {
+        "command" => return list(section, key, Kind::Command, findings).map(Channel::Command),
+        "mail" => {
+            let addresses = list(section, key, Kind::Texts, findings)?;
+            if !addresses.is_empty()
+                && addresses.iter().all(|it| is_plain(it) && !it.starts_with(['-', '|', '/']))
+            {
+                return Some(Channel::Mail(addresses));
+            }
+            "a list of plain addresses, such as [\"ops@example.org\"]"
+        }
+        _ => {
+            let url = section.text(key, findings)?.value;
+            if ["http://", "https://"].iter().any(|scheme| url.strip_prefix(scheme).is_some_and(is_plain)) {
+                return Some(Channel::Webhook(url.to_owned()));
+            }
+            "a URL that begins with https:// or http://"
+        }
+    };
+    findings.error(span, format!("`{key}` of {} must be {expected}", section.what));
+    None
+}

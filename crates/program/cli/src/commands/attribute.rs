@@ -1,0 +1,60 @@
+//! `steadfast attribute`: attributes of the cluster and of nodes, for rules and agents.
+
+use super::Format;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::paint::clean;
+use crate::table::table;
+use api::Attribute;
+
+/// What to do with attributes.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// List the attributes that commands and agents have stored
+    List(Format),
+    /// Set an attribute; rules see one of the cluster on every node
+    Set {
+        #[command(flatten)]
+        target: Target,
+        /// Its value
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+    },
+    /// Remove an attribute
+    Unset(Target),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Target {
+    /// Its name
+    name: String,
+    /// Of this node [default: of the whole cluster]
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+}
+
+pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
+    let (Target { name, node }, value) = match command {
+        Command::List(format) => return list(format, context).await,
+        Command::Set { target, value } => (target, Some(value)),
+        Command::Unset(target) => (target, None),
+    };
+    let done = context.client()?.set_attribute(&Attribute { name, value, node }).await?;
+    context.out.say(&format!("{} (revision {})", clean(&done.text), done.revision));
+    Ok(Exit::Done)
+}
+
+async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+    let (all, width) = (context.client()?.attributes().await?, context.out.width());
+    let row = |it: &Attribute| {
+        [&it.name, it.node.as_deref().unwrap_or("all"), it.value.as_deref().unwrap_or("")].map(clean).to_vec()
+    };
+    match format.json {
+        true => context.out.json(&all)?,
+        false => {
+            context.out.data(&table(&["NAME", "NODE", "VALUE"], all.iter().map(row).collect(), width))?;
+        }
+    }
+    Ok(Exit::Done)
+}

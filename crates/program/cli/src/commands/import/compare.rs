@@ -1,0 +1,114 @@
+//! `steadfast import --compare`: the placements of Pacemaker beside those of the planner.
+
+use crate::commands::Format;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::paint::clean;
+use crate::table::table;
+use importer::Import;
+use importer::compare::{Difference, OldState, Placement, differences};
+use serde::Serialize;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+#[derive(Serialize)]
+struct Comparison {
+    /// `crm_simulate`, or `status` for the placement that the CIB records.
+    compared_with: &'static str,
+    situations: Vec<Situation>,
+    /// The situations that were not compared, and why.
+    remarks: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Situation {
+    situation: String,
+    differences: Vec<Difference>,
+}
+
+pub(super) fn run(
+    cib: &str,
+    import: &Import,
+    format: Format,
+    context: &mut Context<'_>,
+) -> Result<Exit, Failure> {
+    let Some((state, spec)) = import.state.as_ref().zip(import.spec.as_ref()) else {
+        return Err(Failure::new(
+            "--compare needs a CIB with its status section, whose import can be applied",
+        )
+        .next("cibadmin -Q > cib.xml; steadfast import cib.xml"));
+    };
+    let now = jiff::Zoned::now();
+    let now = planner::Now::at(now.timestamp().as_millisecond().unsigned_abs(), now.offset().seconds());
+    let situation = |title: &str, old: &Placement, state: &OldState| Situation {
+        situation: title.to_owned(),
+        differences: differences(old, &state.planned_placement(spec, now)),
+    };
+    let mut comparison =
+        Comparison { compared_with: "crm_simulate", situations: Vec::new(), remarks: Vec::new() };
+    match simulate(cib, state, None) {
+        Ok(old) => {
+            comparison.situations.push(situation("as it is", &old, state));
+            for failure in state.single_failures() {
+                match simulate(cib, state, Some(&failure.option)) {
+                    Ok(old) => comparison.situations.push(situation(&failure.title, &old, &failure.state)),
+                    Err(why) => comparison.remarks.push(format!("not compared: {}: {why}", failure.title)),
+                }
+            }
+        }
+        Err(why) => {
+            comparison.compared_with = "status";
+            comparison
+                .remarks
+                .push(format!("{why}: compared with what the CIB says runs, and for no failure"));
+            comparison.situations.push(situation("as it is", &state.recorded_placement(), state));
+        }
+    }
+    print(&comparison, format, context)?;
+    Ok(if comparison.situations.iter().all(|it| it.differences.is_empty()) {
+        Exit::Done
+    } else {
+        Exit::WouldChange
+    })
+}
+
+/// Pacemaker's placement. Its messages are dropped, because they may quote parameters.
+fn simulate(cib: &str, state: &OldState, option: Option<&str>) -> Result<Placement, String> {
+    let start = |program: &str| {
+        let mut command = Command::new(program);
+        command.args(["--xml-pipe", "--simulate"]).args(option).env("LC_ALL", "C");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()
+    };
+    let started = start("crm_simulate").or_else(|_| start("/usr/sbin/crm_simulate"));
+    let mut child = started.map_err(|_| "crm_simulate is not installed")?;
+    // It reads everything before it prints. If it ends earlier, its exit code says so.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(cib.as_bytes()));
+    let output = child.wait_with_output().map_err(|error| format!("crm_simulate has failed ({error})"))?;
+    let placement = state.simulated_placement(&String::from_utf8_lossy(&output.stdout));
+    placement.ok_or_else(|| format!("crm_simulate has refused this CIB ({})", output.status))
+}
+
+fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> Result<(), Failure> {
+    if format.json {
+        return context.out.json(comparison);
+    }
+    let nodes =
+        |nodes: &[String]| if nodes.is_empty() { "stopped".to_owned() } else { clean(&nodes.join(", ")) };
+    let mut rows = Vec::new();
+    for Situation { situation, differences } in &comparison.situations {
+        rows.extend(
+            differences
+                .iter()
+                .map(|it| vec![clean(situation), clean(&it.resource), nodes(&it.old), nodes(&it.new)]),
+        );
+    }
+    let (width, all) = (context.out.width(), &comparison.situations);
+    if !rows.is_empty() {
+        context.out.data(&table(&["SITUATION", "RESOURCE", "PACEMAKER", "STEADFAST"], rows, width))?;
+    }
+    let same = all.iter().filter(|it| it.differences.is_empty()).count();
+    context.out.data(&format!("the placement is the same in {same} of {} situations\n", all.len()))?;
+    comparison.remarks.iter().for_each(|remark| context.out.say(&clean(remark)));
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! Attributes of the cluster and of nodes that are set by command.
+
+use crate::http::body::{Body, parse};
+use crate::http::caller::{Administrator, Viewer};
+use crate::http::problem::Answer;
+use api::{Attribute, Changed, Problem, ProblemKind};
+use axum::Json;
+use axum::extract::State;
+use model::HookName;
+use model::stored::{ClusterState, Command, Rejection};
+use node_runtime::Node;
+use node_runtime::problems::rejected;
+use std::sync::Arc;
+
+fn stored(state: &ClusterState) -> Vec<Attribute> {
+    let of_nodes = state.nodes.values().map(|node| (Some(node.name.to_string()), &node.attributes));
+    let all = [(None, &state.attributes)].into_iter().chain(of_nodes);
+    all.flat_map(|(node, of)| {
+        of.iter().map(move |(name, value)| Attribute {
+            name: name.clone(),
+            value: Some(value.clone()),
+            node: node.clone(),
+        })
+    })
+    .collect()
+}
+
+/// The attributes that commands and agents have stored.
+#[utoipa::path(get, path = "/v1/attributes", responses((status = 200, body = Vec<Attribute>)))]
+pub async fn list_attributes(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<Attribute>> {
+    Ok(Json(stored(&node.state())))
+}
+
+/// Sets or removes an attribute.
+#[utoipa::path(post, path = "/v1/attributes", request_body = Attribute,
+    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
+pub async fn set_attribute(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Body(wanted): Body<Attribute>,
+) -> Answer<Changed> {
+    let (state, Attribute { name, value, node: holder }) = (node.state(), wanted.clone());
+    let id_of = |name: &String| {
+        state
+            .node_named(&parse(name)?)
+            .map(|(id, _)| id)
+            .ok_or_else(|| rejected(&Rejection::UnknownNode { name: name.clone() }))
+    };
+    let id = holder.as_ref().map(id_of).transpose()?;
+    let refused = |kind, text: String| Err(Problem::new(kind, text).next("steadfast attribute list").into());
+    let exists = stored(&state).iter().any(|it| it.name == name && it.node == holder);
+    let holder = holder.unwrap_or_else(|| "the cluster".to_owned());
+    match &value {
+        None if !exists => {
+            return refused(ProblemKind::NotFound, format!("{holder} has no attribute `{name}`"));
+        }
+        Some(_) if !exists => drop(parse::<HookName>(&name)?),
+        _ => {}
+    }
+    let written =
+        node.write(actor.clone(), Command::SetAttribute { node: id, name: name.clone(), value }).await?;
+    node.catch_up(written.revision).await;
+    if wanted.value.is_some() && !stored(&node.state()).contains(&wanted) {
+        return refused(
+            ProblemKind::BadRequest,
+            format!("`{name}` was not stored: {holder} has room for 1,000 attributes of 4 KiB each"),
+        );
+    }
+    let text = format!(
+        "the attribute {name} of {holder} is {}",
+        if wanted.value.is_some() { "set" } else { "removed" }
+    );
+    node.log.raise(events::AttributeChanged { attribute: name, holder, by: actor.to_string() });
+    Ok(Json(Changed { revision: written.revision.0, text }))
+}

@@ -1,0 +1,72 @@
+//! Tests of notifications. Any node may have to send one, so each is tried.
+
+use crate::http::body::Body;
+use crate::http::caller::{Administrator, Peer};
+use crate::http::problem::Answer;
+use api::{Changed, Problem, ProblemKind};
+use axum::Json;
+use axum::extract::{Path, State};
+use model::desired::Channel;
+use model::stored::Actor;
+use node_runtime::Node;
+use node_runtime::hooks::delivery::deliver_test;
+use peer_network::paths;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longer than one delivery may take.
+const LIMIT: Duration = Duration::from_secs(25);
+
+fn channel(node: &Node, name: &str) -> Result<Channel, Problem> {
+    let found =
+        node.state().spec.notify.iter().find(|it| it.name.as_str() == name).map(|it| it.channel.clone());
+    found.ok_or_else(|| {
+        Problem::new(ProblemKind::NotFound, format!("no [[notify]] named `{name}` is in use"))
+            .next("steadfast export")
+    })
+}
+
+/// Has every node that is up deliver a test event to a `[[notify]]`, once.
+#[utoipa::path(post, path = "/v1/notify/{name}/test", params(("name" = String, Path)),
+    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
+pub async fn test_notification(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Path(name): Path<String>,
+) -> Answer<Changed> {
+    let (channel, state) = (channel(&node, &name)?, node.state());
+    let request = (name.clone(), actor, state.revision);
+    let deliveries = state.nodes.iter().filter(|(id, _)| node.is_up(**id)).map(|(id, member)| async {
+        let result = match Some(*id) == node.id() {
+            true => deliver_test(&node, &channel, &request.1).await,
+            false => node
+                .call_json(*id, paths::TEST_NOTIFICATION, &request, LIMIT)
+                .await
+                .map_err(|error| error.to_string()),
+        };
+        result.map(|()| member.name.to_string()).map_err(|why| format!("on {}: {why}", member.name))
+    });
+    let results = futures::future::join_all(deliveries).await;
+    let failures: Vec<_> = results.iter().filter_map(|result| result.clone().err()).collect();
+    if !failures.is_empty() {
+        let text = format!("the test of {name} has failed {}", failures.join("; "));
+        return Err(Problem::new(ProblemKind::Conflict, text)
+            .next(format!("install or mend that program; then: steadfast notify test {name}"))
+            .into());
+    }
+    let senders: Vec<_> = results.into_iter().flatten().collect();
+    Ok(Json(Changed {
+        revision: state.revision.0,
+        text: format!("a test was sent to {name} from {}", senders.join(", ")),
+    }))
+}
+
+pub(super) async fn test_from_this_node(
+    State(node): State<Arc<Node>>,
+    _: Peer,
+    Body((name, by, revision)): Body<(String, Actor, model::Revision)>,
+) -> Answer<()> {
+    node.catch_up(revision).await;
+    let delivered = deliver_test(&node, &channel(&node, &name)?, &by).await;
+    Ok(Json(delivered.map_err(|why| Problem::new(ProblemKind::Conflict, why))?))
+}

@@ -1,0 +1,293 @@
+//! Compares placements: Pacemaker's, from `crm_simulate` or from the CIB's status, and the planner's for the imported file.
+
+use crate::words::valid_name;
+use model::desired::{ClusterSpec, GroupSpec};
+use planner::{CopyView, Degree, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Plans until a cluster is at rest: copies start, are promoted, and are followed, along a chain of some groups.
+const ROUNDS: usize = 6;
+
+/// For each primitive that runs: its nodes by their old names, sorted, each with whether it is primary there.
+pub type Placement = BTreeMap<String, Vec<(String, bool)>>;
+
+#[derive(Debug, Clone)]
+pub(crate) struct OldNode {
+    pub(crate) old_name: String,
+    pub(crate) name: String,
+    pub(crate) standing: Standing,
+    pub(crate) attributes: BTreeMap<String, String>,
+    /// The primitives that are not stopped here, each with whether it is primary.
+    pub(crate) resources: BTreeMap<String, (State, bool)>,
+    pub(crate) failures: BTreeMap<String, i64>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct OldGroup {
+    pub(crate) name: String,
+    pub(crate) members: Vec<String>,
+    pub(crate) failures_max: i64,
+}
+
+/// The state of the old cluster.
+#[derive(Debug, Clone)]
+pub struct OldState {
+    pub(crate) nodes: Vec<OldNode>,
+    pub(crate) groups: Vec<OldGroup>,
+    pub(crate) primitives: BTreeMap<String, Vec<String>>,
+    pub(crate) fences: BTreeSet<String>,
+    /// The time that the CIB gives for itself.
+    pub unix_ms: Option<u64>,
+}
+
+/// The old cluster after one failure.
+#[derive(Debug)]
+pub struct Failure {
+    /// The failure in words.
+    pub title: String,
+    /// The option with which `crm_simulate` supposes it.
+    pub option: String,
+    /// The state then.
+    pub state: OldState,
+}
+
+/// A primitive that the two clusters would place differently.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Difference {
+    /// Its id.
+    pub resource: String,
+    /// Its nodes under Pacemaker, such as `n1 (primary)`.
+    pub old: Vec<String>,
+    /// Its nodes under Steadfast.
+    pub new: Vec<String>,
+}
+
+/// The primitives whose nodes or roles differ.
+#[must_use]
+pub fn differences(old: &Placement, new: &Placement) -> Vec<Difference> {
+    let places = |placement: &Placement, id: &String| {
+        let all = placement.get(id).into_iter().flatten();
+        let mut all: Vec<_> = all
+            .map(|(node, is_primary)| format!("{node}{}", if *is_primary { " (primary)" } else { "" }))
+            .collect();
+        all.sort();
+        all
+    };
+    let ids: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let all = ids.into_iter().map(|id| Difference {
+        resource: id.clone(),
+        old: places(old, id),
+        new: places(new, id),
+    });
+    all.filter(|it| it.old != it.new).collect()
+}
+
+impl OldState {
+    /// The loss of each node, and the lasting failure of each running primitive on its node.
+    pub fn single_failures(&self) -> impl Iterator<Item = Failure> {
+        let up = || self.nodes.iter().enumerate().filter(|(_, node)| node.standing != Standing::Down);
+        let of_nodes = up().map(|(index, OldNode { old_name, .. })| {
+            let mut state = self.clone();
+            (state.nodes[index].standing, state.nodes[index].resources) = (Standing::Down, BTreeMap::new());
+            Failure { title: format!("{old_name} is lost"), option: format!("--node-down={old_name}"), state }
+        });
+        let running =
+            up().flat_map(|(index, node)| node.resources.keys().map(move |id| (index, &node.old_name, id)));
+        let imported = running.filter(|(.., id)| self.primitives.get(*id).is_some_and(|it| !it.is_empty()));
+        of_nodes.chain(imported.map(|(index, node, id)| {
+            let mut state = self.clone();
+            state.nodes[index].failures.insert(id.clone(), i64::MAX);
+            // 4 is an error that bans the resource from this node.
+            Failure {
+                title: format!("{id} fails on {node}"),
+                option: format!("--op-inject={id}_monitor_10000@{node}=4"),
+                state,
+            }
+        }))
+    }
+
+    /// The placement that the CIB's status records.
+    #[must_use]
+    pub fn recorded_placement(&self) -> Placement {
+        let mut placement = Placement::new();
+        for node in &self.nodes {
+            for (id, (_, is_primary)) in node.resources.iter().filter(|(id, _)| !self.fences.contains(*id)) {
+                placement.entry(id.clone()).or_default().push((node.old_name.clone(), *is_primary));
+            }
+        }
+        placement
+    }
+
+    /// The placement at the end of the output of `crm_simulate --simulate`; none if it has none.
+    #[must_use]
+    pub fn simulated_placement(&self, output: &str) -> Option<Placement> {
+        let start = output.to_ascii_lowercase().find("revised cluster status")?;
+        let (mut placement, mut cloned) = (Placement::new(), "");
+        for line in output[start..].lines() {
+            let words: Vec<&str> = line
+                .split(|c: char| c.is_whitespace() || "*[]".contains(c))
+                .filter(|it| !it.is_empty())
+                .collect();
+            let (id, rest) = match words.as_slice() {
+                [_, "Set:", _, child, ..] => {
+                    cloned = child;
+                    continue;
+                }
+                ["Started:" | "Promoted:" | "Unpromoted:" | "Masters:" | "Slaves:", ..] => {
+                    (cloned, &words[..])
+                }
+                [id, agent, rest @ ..] if agent.starts_with('(') => {
+                    (id.split(':').next().unwrap_or(id), rest)
+                }
+                _ => continue,
+            };
+            let is_primary =
+                rest.iter().any(|word| word.starts_with("Promoted") || word.starts_with("Master"));
+            let places = rest.iter().filter(|word| self.nodes.iter().any(|node| node.old_name == **word));
+            // One that was not imported counts too. An orphan is not configured any more.
+            let Some(members) = self.primitives.get(id).filter(|_| !self.fences.contains(id)) else {
+                continue;
+            };
+            for member in members.iter().map(String::as_str).chain(members.is_empty().then_some(id)) {
+                placement
+                    .entry(member.to_owned())
+                    .or_default()
+                    .extend(places.clone().map(|node| ((*node).to_owned(), is_primary)));
+            }
+        }
+        remove_vacated_nodes(&mut placement, output);
+        Some(placement)
+    }
+
+    /// The placement in which the imported cluster comes to rest, starting from this state.
+    #[must_use]
+    pub fn planned_placement(&self, spec: &ClusterSpec, now: Now) -> Placement {
+        let (mut state, first_view) = (self.clone(), self.view(spec, now));
+        for _ in 0..ROUNDS {
+            let mut view = state.view(spec, now);
+            for (group, known) in &mut view.groups {
+                known.failures =
+                    first_view.groups.get(group).map(|it| it.failures.clone()).unwrap_or_default();
+            }
+            let report = planner::plan(spec, &view).report;
+            let before: Vec<_> =
+                state.nodes.iter_mut().map(|node| std::mem::take(&mut node.resources)).collect();
+            for (old, group) in self.imported(spec) {
+                let Some(planned) = report.group(&group.name) else { continue };
+                for (node, before) in state.nodes.iter_mut().zip(&before) {
+                    let place = planned.places.iter().find(|place| place.node.as_str() == node.name);
+                    for (id, resource) in members(old, group) {
+                        let is_left_alone =
+                            planned.outcome == planner::Outcome::Frozen || resource.policy.unmanaged;
+                        let then = if is_left_alone {
+                            before.get(id).copied()
+                        } else {
+                            place.map(|it| (State::Online, it.primary))
+                        };
+                        node.resources.extend(then.map(|then| (id.clone(), then)));
+                    }
+                }
+            }
+            if state.nodes.iter().map(|node| &node.resources).eq(&before) {
+                break;
+            }
+        }
+        state.recorded_placement()
+    }
+
+    fn imported<'s>(&'s self, spec: &'s ClusterSpec) -> impl Iterator<Item = (&'s OldGroup, &'s GroupSpec)> {
+        self.groups.iter().filter_map(|old| Some((old, spec.group(&old.name.parse().ok()?)?)))
+    }
+
+    fn view(&self, spec: &ClusterSpec, now: Now) -> View {
+        let mut view = View { now, ..View::default() };
+        for node in &self.nodes {
+            let Ok(name) = node.name.parse() else { continue };
+            let mut shown =
+                NodeView { attributes: node.attributes.clone(), ..NodeView::new(name, node.standing) };
+            for (old, group) in self.imported(spec) {
+                let known: &mut GroupView = view.groups.entry(group.name.clone()).or_default();
+                let copy = copy_on(node, &shown, old, group);
+                known.maintenance |=
+                    copy.is_some() && node.standing == Standing::Paused && group.policy.clones.is_none();
+                let failed = copy
+                    .iter()
+                    .flat_map(|copy| &copy.resources)
+                    .filter(|(_, state)| **state == State::Failed);
+                known.failures.extend(failed.map(|(resource, _)| planner::Failure {
+                    resource: resource.clone(),
+                    node: shown.name.clone(),
+                    at_ms: now.unix_ms,
+                    at_start: false,
+                }));
+                known.copies.extend(copy);
+                for (_, resource) in members(old, group).filter(|(id, _)| node.has_banned(id, old)) {
+                    let (kind, resource) =
+                        (resource.kind.clone(), Some(format!("{}/{}", group.name, resource.name)));
+                    shown.not_ready.push(NotReady {
+                        kind,
+                        resource,
+                        reason: String::new(),
+                        degree: Degree::Unable,
+                    });
+                }
+            }
+            view.nodes.push(shown);
+        }
+        view
+    }
+}
+
+/// A start that was pending stays in the revised status, although the transition has stopped or moved the resource.
+fn remove_vacated_nodes(placement: &mut Placement, output: &str) {
+    for line in output.lines().filter(|line| !line.contains("blocked")) {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        if let ["*", "Move" | "Stop", id, "(", node, ..] = words[..]
+            && let Some(places) = placement.get_mut(id)
+        {
+            places.retain(|(place, _)| place != node);
+        }
+    }
+}
+
+impl OldNode {
+    fn has_banned(&self, id: &str, group: &OldGroup) -> bool {
+        self.failures.get(id).is_some_and(|count| *count >= group.failures_max)
+    }
+}
+
+/// The old ids of a group's resources, each with the resource that it has become.
+fn members<'g>(
+    old: &'g OldGroup,
+    group: &'g GroupSpec,
+) -> impl Iterator<Item = (&'g String, &'g model::desired::ResourceSpec)> {
+    old.members.iter().filter_map(|id| {
+        let name = valid_name(id);
+        Some((id, group.resources.iter().find(|one| one.name.as_str() == name)?))
+    })
+}
+
+fn copy_on(node: &OldNode, shown: &NodeView, old: &OldGroup, group: &GroupSpec) -> Option<CopyView> {
+    let (_, primary) = *old.members.iter().find_map(|id| node.resources.get(id))?;
+    let state = |id: &String| match node.resources.get(id) {
+        Some((State::Online, _)) if node.has_banned(id, old) => State::Failed,
+        Some((state, _)) => *state,
+        None => State::Offline,
+    };
+    let is_score = |name: &str| {
+        name.strip_prefix("master-")
+            .and_then(|it| it.split(':').next())
+            .is_some_and(|id| old.members.iter().any(|it| it == id))
+    };
+    let scores = node.attributes.iter().filter(|(name, _)| is_score(name));
+    Some(CopyView {
+        node: shown.name.clone(),
+        owned: true,
+        takeover: Takeover::Now,
+        primary,
+        chosen: false,
+        promotion: scores.filter_map(|(_, value)| value.replace("INFINITY", "1000000").parse().ok()).max(),
+        resources: members(old, group).map(|(id, resource)| (resource.name.clone(), state(id))).collect(),
+    })
+}

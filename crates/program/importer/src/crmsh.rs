@@ -1,0 +1,225 @@
+//! Reads the output of `crm configure show` into the tree of a CIB.
+
+mod constraints;
+
+use crate::report::{Origin, Report, Unreadable};
+use crate::words::split;
+use crate::xml::{self, Element};
+use std::collections::BTreeMap;
+
+/// Words that begin a part of a resource's or a node's statement.
+const PARTS: [&str; 6] = ["params", "attributes", "meta", "utilization", "op", "operations"];
+
+/// The statements with their first lines. A backslash at the end of a line continues it.
+fn statements(text: &str) -> Result<Vec<(u32, String)>, Unreadable> {
+    let (mut all, mut open) = (Vec::new(), None::<(u32, String)>);
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        if line.is_empty() || (open.is_none() && line.starts_with('#')) {
+            continue;
+        }
+        let (_, statement) = open.get_or_insert((number, String::new()));
+        statement.extend([line.trim_end_matches('\\'), " "]);
+        all.extend(open.take_if(|_| !line.ends_with('\\')));
+    }
+    open.map_or(Ok(all), |(line, _)| Err(Unreadable::new(line, "the file ends inside this statement")))
+}
+
+pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, Unreadable> {
+    let mut sections: BTreeMap<&str, Vec<Element>> = BTreeMap::new();
+    for (line, statement) in statements(text)? {
+        let parsed = match statement.strip_prefix("xml ") {
+            Some(text) => embedded_xml(text, line),
+            None => {
+                let words = split(&statement, "")
+                    .ok_or(Unreadable::new(line, "a quote is not closed in this statement"))?;
+                parse_statement(&words.iter().map(String::as_str).collect::<Vec<_>>(), line)
+            }
+        };
+        match parsed {
+            Some((section, element)) => sections.entry(section).or_default().push(element),
+            None => {
+                let origin = Origin { line, subject: "this statement".to_owned() };
+                report.no_equivalent(
+                    &origin,
+                    "it is not understood; import the output of `cibadmin -Q` instead",
+                );
+            }
+        }
+    }
+    nest_resources(sections.entry("resources").or_default(), report);
+    let children =
+        sections.into_iter().map(|(name, children)| Element { children, ..Element::new(name, 1, &[]) });
+    Ok(Element { children: children.collect(), ..Element::new("configuration", 1, &[]) })
+}
+
+fn embedded_xml(text: &str, line: u32) -> Option<(&'static str, Element)> {
+    fn move_to_line(element: &mut Element, line: u32) {
+        element.line = line;
+        element.children.iter_mut().for_each(|child| move_to_line(child, line));
+    }
+    let mut element = xml::parse(text).ok()?;
+    move_to_line(&mut element, line);
+    Some((if element.name.starts_with("rsc_") { "constraints" } else { "resources" }, element))
+}
+
+/// The section of the CIB and the element that a statement stands for.
+fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)> {
+    let named = |name: &str, id: &str| Element::new(name, line, &[("id", id.trim_end_matches(':'))]);
+    Some(match *words {
+        ["node", id, name, ref rest @ ..] if id.ends_with(':') || id.starts_with("$id=") => {
+            ("nodes", node(id, name, rest, line)?)
+        }
+        ["node", name, ref rest @ ..] => ("nodes", node(name, name, rest, line)?),
+        ["primitive", id, agent, ref rest @ ..] => {
+            ("resources", with_parts(with_agent(named("primitive", id), agent), rest)?)
+        }
+        ["rsc_template", id, agent, ref rest @ ..] => {
+            ("resources", with_parts(with_agent(named("template", id), agent), rest)?)
+        }
+        [kind @ ("group" | "clone" | "ms" | "master"), id, ref rest @ ..] => {
+            let (members, rest) = rest.split_at(
+                rest.iter().position(|it| PARTS.contains(it) || it.contains('=')).unwrap_or(rest.len()),
+            );
+            let children = members.iter().map(|member| named("reference", member)).collect();
+            (
+                "resources",
+                with_parts(
+                    Element { children, ..named(if kind == "ms" { "master" } else { kind }, id) },
+                    rest,
+                )?,
+            )
+        }
+        ["property", ref rest @ ..] => ("crm_config", pair_set("cluster_property_set", rest, line)?),
+        ["rsc_defaults", ref rest @ ..] => ("rsc_defaults", pair_set("meta_attributes", rest, line)?),
+        ["op_defaults", ref rest @ ..] => ("op_defaults", pair_set("meta_attributes", rest, line)?),
+        ["location", id, ref rest @ ..] => {
+            ("constraints", constraints::location(named("rsc_location", id), rest)?)
+        }
+        ["colocation" | "collocation", id, ref rest @ ..] => {
+            ("constraints", constraints::relation(named("rsc_colocation", id), rest)?)
+        }
+        ["order", id, ref rest @ ..] => ("constraints", constraints::relation(named("rsc_order", id), rest)?),
+        ["rsc_ticket", id, ..] => ("constraints", named("rsc_ticket", id)),
+        ["tag", id, ref rest @ ..] => (
+            "tags",
+            Element { children: rest.iter().map(|it| named("obj_ref", it)).collect(), ..named("tag", id) },
+        ),
+        ["bundle", id, ..] => ("resources", named("bundle", id)),
+        ["alert", id, ..] => ("alerts", named("alert", id)),
+        ["role" | "acl_target" | "acl_group" | "user", id, ..] => ("acls", named("acl", id)),
+        ["fencing_topology", ..] => ("fencing-topology", named("fencing-level", "fencing_topology")),
+        _ => return None,
+    })
+}
+
+fn node(id: &str, name: &str, rest: &[&str], line: u32) -> Option<Element> {
+    let (name, kind) = name.split_once(':').unwrap_or((name, ""));
+    let id = id.trim_start_matches("$id=").trim_end_matches(':');
+    with_parts(Element::new("node", line, &[("id", id), ("uname", name), ("type", kind)]), rest)
+}
+
+/// Understands `IPaddr2`, `ocf:heartbeat:IPaddr2`, `ocf::heartbeat:IPaddr2`, `systemd:nginx` and `@template`.
+fn with_agent(mut element: Element, agent: &str) -> Element {
+    let parts: Vec<&str> = agent.split(':').filter(|part| !part.is_empty()).collect();
+    let attributes = match parts[..] {
+        [template] if template.starts_with('@') => vec![("template", &template[1..])],
+        [name] => vec![("class", "ocf"), ("type", name)],
+        [class, name] => vec![("class", class), ("type", name)],
+        [class, provider, name] => vec![("class", class), ("provider", provider), ("type", name)],
+        _ => Vec::new(),
+    };
+    attributes.into_iter().for_each(|(name, value)| element.set(name, value));
+    element
+}
+
+fn with_parts(mut element: Element, words: &[&str]) -> Option<Element> {
+    let line = element.line;
+    let mut operations = Element::new("operations", line, &[]);
+    for part in words.chunk_by(|_, next| !PARTS.contains(next)) {
+        match part {
+            ["op", name, settings @ ..] => {
+                let mut operation = Element::new("op", line, &[("name", name)]);
+                settings
+                    .iter()
+                    .filter_map(|it| it.split_once('='))
+                    .for_each(|(key, value)| operation.set(key, value));
+                operations.children.push(operation);
+            }
+            ["operations", reference] => {
+                reference.trim_start_matches('$').split_once('=').map(|(key, id)| operations.set(key, id))?;
+            }
+            ["meta", pairs @ ..] => element.children.push(pair_set("meta_attributes", pairs, line)?),
+            ["utilization", pairs @ ..] => element.children.push(pair_set("utilization", pairs, line)?),
+            [description] if description.starts_with("description=") => {
+                element.set("description", &description["description=".len()..]);
+            }
+            ["params" | "attributes", pairs @ ..] | pairs => {
+                element.children.push(pair_set("instance_attributes", pairs, line)?);
+            }
+        }
+    }
+    if ["primitive", "template"].contains(&element.name.as_str()) {
+        element.children.push(operations);
+    }
+    Some(element)
+}
+
+fn pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
+    let mut set = Element::new(kind, line, &[]);
+    for (index, word) in words.iter().enumerate() {
+        let attributes = match word.split_once('=') {
+            Some((key @ ("$id" | "$id-ref"), id)) => {
+                set.set(&key[1..], id);
+                continue;
+            }
+            None if index == 0 && word.ends_with(':') => {
+                let label = word.trim_end_matches(':');
+                set.set(if label.parse::<i64>().is_ok() { "score" } else { "id" }, label);
+                continue;
+            }
+            None if *word == "rule" => {
+                return Some(Element { children: vec![Element::new("rule", line, &[])], ..set });
+            }
+            Some((name, value)) => match name.strip_prefix('$').and_then(|it| it.split_once(':')) {
+                Some((id, name)) => vec![("id", id), ("name", name), ("value", value)],
+                None => vec![("name", name), ("value", value)],
+            },
+            // Any other lone word may be half of a password, so the statement counts as not understood.
+            None => ["id-ref", "name"].into_iter().zip(word.strip_prefix('@')?.split(':')).collect(),
+        };
+        set.children.push(Element::new("nvpair", line, &attributes));
+    }
+    Some(set)
+}
+
+/// Moves primitives into their groups, and then both into their clones.
+fn nest_resources(resources: &mut Vec<Element>, report: &mut Report) {
+    let by_id: BTreeMap<String, usize> =
+        resources.iter().enumerate().map(|(index, it)| (it.text("id").to_owned(), index)).collect();
+    for (parents, members) in
+        [(&["group"][..], &["primitive"][..]), (&["clone", "master"], &["primitive", "group"])]
+    {
+        for index in 0..resources.len() {
+            if !parents.contains(&resources[index].name.as_str()) {
+                continue;
+            }
+            let mut parent = std::mem::take(&mut resources[index]);
+            let origin = parent.origin();
+            for child in parent.children.iter_mut().filter(|child| child.name == "reference") {
+                match by_id
+                    .get(child.text("id"))
+                    .filter(|at| members.contains(&resources[**at].name.as_str()))
+                {
+                    Some(at) => *child = std::mem::take(&mut resources[*at]),
+                    None => report.no_equivalent(
+                        &origin,
+                        format!("its member `{}` is missing, or belongs to another", child.text("id")),
+                    ),
+                }
+            }
+            parent.children.retain(|child| child.name != "reference");
+            resources[index] = parent;
+        }
+    }
+    resources.retain(|resource| !resource.name.is_empty());
+}

@@ -1,0 +1,190 @@
+//! The declarative file while it is written. Each value remembers the part of the input that it comes from.
+
+use crate::report::{Origin, Report};
+use declaration::{Diagnostic, Severity};
+use model::desired::ClusterSpec;
+use std::cell::Cell;
+use std::fmt::Write as _;
+
+/// Checks of the file. Each finds some dozens of errors, and a removed group can cause further ones.
+const PASSES_MAX: usize = 40;
+
+/// A TOML string.
+pub(crate) fn quoted(text: &str) -> String {
+    let escaped = text.chars().map(|char| match char {
+        '"' | '\\' => format!("\\{char}"),
+        _ if char.is_control() => format!("\\u{:04x}", u32::from(char)),
+        _ => char.to_string(),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}
+
+/// A TOML list of strings.
+pub(crate) fn quoted_list<T: AsRef<str>>(texts: &[T]) -> String {
+    format!("[{}]", texts.iter().map(|text| quoted(text.as_ref())).collect::<Vec<_>>().join(", "))
+}
+
+fn toml_key(name: &str) -> String {
+    let is_bare = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
+    if is_bare { name.to_owned() } else { quoted(name) }
+}
+
+/// A value or a header, which can be taken out if the file's check refuses it.
+#[derive(Debug)]
+struct Piece {
+    text: String,
+    origin: Origin,
+    is_refused: Cell<bool>,
+}
+
+impl Piece {
+    fn new(text: String, origin: &Origin) -> Self {
+        Self { text, origin: origin.clone(), is_refused: Cell::new(false) }
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    key: String,
+    brackets: [&'static str; 2],
+    values: Vec<Piece>,
+}
+
+/// A section with the sections below it.
+#[derive(Debug)]
+pub(crate) struct Section {
+    header: Piece,
+    entries: Vec<Entry>,
+    pub(crate) children: Vec<Section>,
+    /// It is written as a comment.
+    pub(crate) is_disabled: bool,
+}
+
+/// For each line of the file: its pieces, each with the column at which it begins.
+type Lines<'d> = Vec<Vec<(usize, &'d Piece)>>;
+
+impl Section {
+    pub(crate) fn new(header: &str, origin: &Origin) -> Self {
+        Self {
+            header: Piece::new(header.to_owned(), origin),
+            entries: Vec::new(),
+            children: Vec::new(),
+            is_disabled: false,
+        }
+    }
+
+    pub(crate) fn named(header: &str, name: &str, origin: &Origin) -> Self {
+        let mut section = Self::new(header, origin);
+        section.set_text("name", name);
+        section
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.header.origin.clone()
+    }
+
+    fn values(&mut self, key: &str, brackets: [&'static str; 2]) -> &mut Vec<Piece> {
+        let index = self.entries.iter().position(|entry| entry.key == key).unwrap_or_else(|| {
+            self.entries.push(Entry { key: key.to_owned(), brackets, values: Vec::new() });
+            self.entries.len() - 1
+        });
+        &mut self.entries[index].values
+    }
+
+    /// Sets a key to a TOML value.
+    pub(crate) fn set(&mut self, key: &str, value: impl std::fmt::Display) {
+        *self.values(key, ["", ""]) = vec![Piece::new(value.to_string(), &self.header.origin)];
+    }
+
+    pub(crate) fn set_text(&mut self, key: &str, text: &str) {
+        self.set(key, quoted(text));
+    }
+
+    /// Adds a TOML value to a list, once.
+    pub(crate) fn push(&mut self, key: &str, value: String, origin: &Origin) {
+        let values = self.values(key, ["[", "]"]);
+        if values.iter().all(|known| known.text != value) {
+            values.push(Piece::new(value, origin));
+        }
+    }
+
+    /// Adds a TOML value to an inline table.
+    pub(crate) fn insert(&mut self, key: &str, name: &str, value: impl std::fmt::Display, origin: &Origin) {
+        self.values(key, ["{ ", " }"]).push(Piece::new(format!("{} = {value}", toml_key(name)), origin));
+    }
+
+    fn write<'d>(&'d self, is_comment: bool, text: &mut String, lines: &mut Lines<'d>) {
+        let is_comment = is_comment || self.is_disabled || self.header.is_refused.get();
+        let prefix = if is_comment { "# " } else { "" };
+        let _ = write!(text, "\n{prefix}{}\n", self.header.text);
+        lines.extend([Vec::new(), vec![(0, &self.header)]]);
+        // A rule without one of its conditions would be another rule.
+        let is_rule = self.header.text.starts_with("[[group.rule]]");
+        for entry in &self.entries {
+            let is_essential = is_rule
+                || (self.header.text.starts_with("[[") && ["name", "type"].contains(&entry.key.as_str()));
+            for (is_refused, prefix) in [(false, prefix), (true, "# refused, see the report: ")] {
+                let (mut line, mut pieces) =
+                    (format!("{prefix}{} = {}", toml_key(&entry.key), entry.brackets[0]), Vec::new());
+                for value in entry.values.iter().filter(|value| value.is_refused.get() == is_refused) {
+                    line += if pieces.is_empty() { "" } else { ", " };
+                    pieces.push((line.len(), if is_essential { &self.header } else { value }));
+                    line += &value.text;
+                }
+                if !pieces.is_empty() {
+                    let _ = writeln!(text, "{line}{}", entry.brackets[1]);
+                    lines.push(pieces);
+                }
+            }
+        }
+        self.children.iter().for_each(|child| child.write(is_comment, text, lines));
+    }
+}
+
+/// The sections of the file.
+#[derive(Debug)]
+pub(crate) struct Draft(pub(crate) Vec<Section>);
+
+fn piece_at<'d>(lines: &Lines<'d>, found: &Diagnostic) -> Option<&'d Piece> {
+    let pieces = lines.get((found.line as usize).checked_sub(1)?)?;
+    pieces
+        .iter()
+        .rfind(|(column, _)| *column < found.column as usize)
+        .or(pieces.first())
+        .map(|(_, piece)| *piece)
+}
+
+impl Draft {
+    /// The text and its meaning. Values that `steadfast apply` would refuse become comments, and are reported.
+    pub(crate) fn into_valid_file(self, report: &mut Report) -> (String, Option<ClusterSpec>) {
+        let mut passes = 0..PASSES_MAX;
+        loop {
+            let mut text =
+                "# Written by `steadfast import`. Read its report before you apply this file.\n".to_owned();
+            let mut lines = vec![Vec::new()];
+            self.0.iter().for_each(|section| section.write(false, &mut text, &mut lines));
+            let mut errors = match declaration::parse(&text) {
+                Ok(parsed) => return (text, Some(parsed.spec)),
+                Err(found) => found,
+            };
+            errors.retain(|found| found.severity == Severity::Error);
+            let refused: Vec<_> =
+                errors.iter().filter_map(|error| Some((piece_at(&lines, error)?, error))).collect();
+            if refused.is_empty() || passes.next().is_none() {
+                let why = errors.first().map_or("", |error| &error.message);
+                report.no_equivalent(
+                    &Origin { line: 1, subject: "the whole file".to_owned() },
+                    format!("it cannot be applied yet: {why}"),
+                );
+                return (text, None);
+            }
+            for (piece, error) in refused {
+                piece.is_refused.set(true);
+                report.no_equivalent(
+                    &piece.origin,
+                    format!("it is only a comment in the new file, where {}", error.message),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Translates a `keepalived.conf`. An instance or a sync group becomes a group, and a script becomes a `[[check]]`.
+
+mod syntax;
+
+use crate::draft::{Draft, Section, quoted, quoted_list};
+use crate::report::{Report, Unreadable};
+use crate::secrets::printable;
+use crate::words::{split, valid_name};
+use std::collections::BTreeMap;
+use syntax::Statement;
+
+/// Settings of the protocol VRRP, which the cluster's own heartbeats and certificates replace.
+const PROTOCOL: &str = "virtual_router_id advert_int authentication unicast_src_ip unicast_peer mcast_src_ip version \
+    router_id state enable_script_security";
+
+struct Translation<'f> {
+    scripts: BTreeMap<&'f str, &'f Statement>,
+    report: &'f mut Report,
+}
+
+pub(crate) fn translate(text: &str, report: &mut Report) -> Result<Draft, Unreadable> {
+    let file = syntax::parse(text)?;
+    let by_name = |keyword| file.all(keyword).map(|it| (it.word(1), it)).collect::<BTreeMap<_, _>>();
+    let (instances, mut translation) =
+        (by_name("vrrp_instance"), Translation { scripts: by_name("vrrp_script"), report });
+    let synced: std::collections::BTreeSet<_> = file.all("vrrp_sync_group").flat_map(member_names).collect();
+    let mut sections = vec![Section::named("[cluster]", "cluster", &file.origin())];
+    for statement in &file.block {
+        match statement.word(0) {
+            "global_defs" => sections.extend(translation.mail(statement)),
+            "vrrp_script" => sections.push(translation.check(statement)),
+            "vrrp_instance" if synced.contains(statement.word(1)) => {}
+            "vrrp_instance" | "vrrp_sync_group" => {
+                let mut parts = vec![statement];
+                for name in member_names(statement) {
+                    match instances.get(name) {
+                        Some(instance) => parts.push(instance),
+                        None => translation
+                            .report
+                            .no_equivalent(&statement.origin(), format!("there is no instance `{name}`")),
+                    }
+                }
+                sections.push(translation.group(&parts));
+            }
+            _ => translation.leave_out(statement),
+        }
+    }
+    Ok(Draft(sections))
+}
+
+fn member_names(sync_group: &Statement) -> impl Iterator<Item = &str> {
+    sync_group.all("group").flat_map(|it| &it.block).flat_map(|it| &it.words).map(String::as_str)
+}
+
+impl Translation<'_> {
+    fn leave_out(&mut self, statement: &Statement) {
+        let (keyword, origin) = (statement.word(0), statement.origin());
+        let advice = match keyword {
+            _ if PROTOCOL.split_whitespace().any(|it| it == keyword) || keyword.contains("garp") => {
+                return self.report.differs(&origin, "it is not needed without VRRP");
+            }
+            _ if keyword.starts_with("smtp_") || keyword == "notification_email_from" => {
+                return self.report.differs(&origin, "mails go through the node's sendmail, for all groups");
+            }
+            _ if keyword.starts_with("notify") => {
+                "add the service that it starts to the group, or a [[notify]] with a command"
+            }
+            _ if keyword.contains("track_") => "write a [[check]] for it, and a rule in the group",
+            "virtual_server" | "virtual_server_group" => {
+                "Steadfast balances no load; keep keepalived for this block, or add HAProxy to the group"
+            }
+            "virtual_routes" => "add a resource of the type ocf:heartbeat:Route to the group",
+            "include" => "other files are not read; join them into one, and import that",
+            "use_vmac" => "the address moves without its MAC address, and neighbours are told",
+            _ => "there is no such setting",
+        };
+        self.report.no_equivalent(&origin, advice);
+    }
+
+    fn mail(&mut self, globals: &Statement) -> Option<Section> {
+        globals
+            .block
+            .iter()
+            .filter(|it| it.word(0) != "notification_email")
+            .for_each(|it| self.leave_out(it));
+        let list = globals.all("notification_email").next()?;
+        let mut section = Section::named("[[notify]]", "mail", &list.origin());
+        section.set("mail", quoted_list(&list.block.iter().flat_map(|it| &it.words).collect::<Vec<_>>()));
+        self.report.same(&list.origin());
+        Some(section)
+    }
+
+    fn check(&mut self, script: &Statement) -> Section {
+        let origin = script.origin();
+        let mut section = Section::named("[[check]]", &valid_name(script.word(1)), &origin);
+        self.report.same(&origin);
+        let line = script.all("script").last().map(|it| it.words[1..].join(" ")).unwrap_or_default();
+        let line = printable("command", &line, &origin, self.report);
+        let words = split(line, "")
+            .filter(|_| line.starts_with('/') && !line.contains(['|', '&', ';', '<', '>', '$']));
+        section.set(
+            "command",
+            words.map_or_else(|| quoted_list(&["/bin/sh", "-c", line]), |words| quoted_list(&words)),
+        );
+        section.set_text("interval", "1s");
+        for setting in &script.block {
+            match (setting.word(0), setting.word(1).parse::<u32>()) {
+                (key @ ("interval" | "timeout"), Ok(seconds)) => {
+                    section.set_text(key, &format!("{seconds}s"));
+                }
+                (key @ ("fall" | "rise"), Ok(count)) => section.set(key, count),
+                ("script" | "weight", _) => {}
+                ("user", _) => {
+                    self.report.differs(&origin, "it runs as root; begin its command with /usr/sbin/runuser");
+                }
+                _ => self.leave_out(setting),
+            }
+        }
+        section
+    }
+
+    /// `parts` are an instance, or a sync group with its instances.
+    fn group(&mut self, parts: &[&Statement]) -> Section {
+        let mut group = Section::named("[[group]]", &valid_name(parts[0].word(1)), &parts[0].origin());
+        let preempts = parts.iter().all(|part| part.setting("nopreempt").is_none());
+        group.set_text("failback", if preempts { "immediate" } else { "never" });
+        for part in parts {
+            self.report.same(&part.origin());
+            for setting in &part.block {
+                match setting.word(0) {
+                    "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
+                        group.children.extend(setting.block.iter().map(|it| self.address(it, part.setting("interface"))));
+                    }
+                    "track_script" => group.children.extend(setting.block.iter().filter_map(|it| self.tracking_rule(it))),
+                    "priority" => self.report.differs(
+                        &setting.origin(),
+                        "this file knows one node; write the priorities of all into the group, such as scores = { n1 = 101, n2 = 100 }",
+                    ),
+                    "interface" | "nopreempt" | "preempt" | "group" => {}
+                    _ => self.leave_out(setting),
+                }
+            }
+        }
+        group
+    }
+
+    fn address(&mut self, line: &Statement, interface: Option<&str>) -> Section {
+        let origin = line.origin();
+        let (ip, bits) = line
+            .word(0)
+            .split_once('/')
+            .unwrap_or((line.word(0), if line.word(0).contains(':') { "128" } else { "32" }));
+        let mut section = Section::named("[[group.resource]]", &valid_name(&format!("ip-{ip}")), &origin);
+        section.set_text("type", "ip-address");
+        section.set_text("address", &format!("{ip}/{bits}"));
+        if let Some(interface) = line.option("dev").or(interface) {
+            section.set_text("interface", interface);
+        }
+        self.report.same(&origin);
+        if line.words.len() > if line.option("dev").is_some() { 3 } else { 1 } {
+            self.report.differs(&origin, "of its options only `dev` is kept");
+        }
+        section
+    }
+
+    fn tracking_rule(&mut self, tracked: &Statement) -> Option<Section> {
+        let origin = tracked.origin();
+        let Some(script) = self.scripts.get(tracked.word(0)) else {
+            self.report.no_equivalent(&origin, "there is no vrrp_script of this name");
+            return None;
+        };
+        let weighted =
+            [tracked].into_iter().chain(script.all("weight")).find(|it| it.option("weight").is_some());
+        let Ok(weight) = weighted.and_then(|it| it.option("weight")).unwrap_or("0").parse::<i16>() else {
+            self.report.no_equivalent(&origin, "its weight is no number");
+            return None;
+        };
+        let is_reversed = weighted.is_some_and(|it| it.option("reverse").is_some());
+        let mut rule = Section::new("[[group.rule]]", &origin);
+        rule.insert(
+            "node",
+            &valid_name(tracked.word(0)),
+            quoted(if is_reversed { "ok" } else { "failed" }),
+            &origin,
+        );
+        // A bonus for success ranks the nodes as the same penalty for failure does.
+        rule.set("then", if weight == 0 { quoted("never") } else { format!("-{}", weight.unsigned_abs()) });
+        self.report.same(&origin);
+        Some(rule)
+    }
+}

@@ -1,0 +1,254 @@
+//! Translates a Pacemaker configuration. Each top-level resource, group or clone becomes a group.
+
+mod cib;
+mod cluster;
+mod implied;
+mod location;
+mod primitive;
+mod relations;
+mod resources;
+mod rules;
+mod status;
+
+use crate::compare::OldState;
+use crate::draft::{Draft, Section, quoted_list};
+use crate::report::{Origin, Report, Unreadable};
+use crate::xml::Element;
+use cib::{Cib, INFINITY, Pairs};
+use std::collections::{BTreeMap, BTreeSet};
+
+struct Node {
+    old_name: String,
+    name: String,
+    /// The permanent attributes, with `#uname`, `#id` and `#kind`.
+    attributes: BTreeMap<String, String>,
+    capacity: BTreeMap<String, u64>,
+    section: Section,
+}
+
+struct Group {
+    name: String,
+    section: Section,
+    /// The old ids of its resources, in their order.
+    members: Vec<String>,
+    clones: Option<Section>,
+    /// `clone-max`, which may exceed the nodes.
+    copies_max: Option<usize>,
+    has_primaries: bool,
+    /// Failures after which Pacemaker bans it from a node.
+    failures_max: i64,
+    /// By the index of the node. In an opt-in cluster, a node without a score is not possible.
+    scores: BTreeMap<usize, i64>,
+    near: BTreeMap<String, (i64, Origin)>,
+    rules: Vec<Section>,
+    priority: i64,
+    /// The groups of its `runs_with`, each with its spelling there.
+    follows: Vec<(usize, String, Origin)>,
+    /// The groups of its `never_with`.
+    yields_to: Vec<usize>,
+    /// A rule keeps it from every node.
+    is_forbidden: bool,
+    /// The ids of the members that were stopped while the group ran.
+    stopped_members: Vec<String>,
+    /// `clone-min`.
+    copies_min: usize,
+    /// The groups that its `start_after` requires.
+    waits_for: Vec<usize>,
+    uses: BTreeMap<String, u64>,
+}
+
+struct Translation<'c> {
+    cib: Cib<'c>,
+    report: &'c mut Report,
+    properties: Pairs<'c>,
+    resource_defaults: Pairs<'c>,
+    operation_defaults: Pairs<'c>,
+    cluster: Section,
+    nodes: Vec<Node>,
+    groups: Vec<Group>,
+    /// The groups that each id of a resource, template or tag stands for.
+    by_id: BTreeMap<String, Vec<usize>>,
+    /// The ids of fence resources and of their clones and groups.
+    fences: BTreeSet<String>,
+    /// The primitives below each id.
+    primitives: BTreeMap<String, Vec<String>>,
+    /// By the id of the primitive.
+    failure_timeouts_ms: BTreeMap<String, u64>,
+    /// Primitives with the meta attribute `container`.
+    contained: Vec<(&'c str, &'c Element)>,
+    /// Whether a rule asks for the name of a node, which is then written as an attribute.
+    needs_uname: bool,
+}
+
+/// Translates `<cib>` or `<configuration>`.
+pub(crate) fn translate(
+    root: &Element,
+    report: &mut Report,
+) -> Result<(Draft, Option<OldState>), Unreadable> {
+    let configuration = root.all("configuration").next().or((root.name == "configuration").then_some(root));
+    let configuration = configuration.ok_or(Unreadable::new(
+        root.line,
+        "this XML has no <configuration>; `cibadmin -Q` prints a whole CIB",
+    ))?;
+    let cib = Cib::new(configuration);
+    let mut pairs = |section, set| cib.pairs(configuration.all(section), set, report);
+    let mut translation = Translation {
+        properties: pairs("crm_config", "cluster_property_set"),
+        resource_defaults: pairs("rsc_defaults", "meta_attributes"),
+        operation_defaults: pairs("op_defaults", "meta_attributes"),
+        cluster: Section::new("[cluster]", &configuration.origin()),
+        nodes: Vec::new(),
+        groups: Vec::new(),
+        by_id: BTreeMap::new(),
+        fences: BTreeSet::new(),
+        primitives: BTreeMap::new(),
+        failure_timeouts_ms: BTreeMap::new(),
+        contained: Vec::new(),
+        needs_uname: false,
+        cib,
+        report,
+    };
+    translation.add_properties();
+    translation.add_nodes(configuration);
+    configuration.below("resources").for_each(|resource| translation.add_resource(resource));
+    translation.add_other_sections(configuration);
+    configuration.below("constraints").for_each(|constraint| translation.add_constraint(constraint));
+    translation.add_containers();
+    let state = translation.old_state(root);
+    Ok((translation.into_draft(), state))
+}
+
+impl<'c> Translation<'c> {
+    fn add_constraint(&mut self, constraint: &'c Element) {
+        let origin = constraint.origin();
+        let added = match constraint.name.as_str() {
+            _ if constraint.all("lifetime").next().is_some() => {
+                Err("`lifetime` does not exist; use a rule with `until`".to_owned())
+            }
+            "rsc_location" => self.add_location(constraint),
+            "rsc_colocation" => self.add_colocation(constraint),
+            "rsc_order" => self.add_order(constraint),
+            "rsc_ticket" => {
+                Err("there are no tickets: a cluster covers one site, and people move services between sites"
+                    .to_owned())
+            }
+            other => Err(format!("<{other}> is no known constraint")),
+        };
+        match added {
+            Ok(()) => self.report.same(&origin),
+            Err(why) => self.report.no_equivalent(&origin, why),
+        }
+    }
+
+    /// Reports the attributes of a constraint that its translation does not read.
+    fn report_unknown(&mut self, element: &Element, known: &str, origin: &Origin) {
+        let names = element
+            .attributes
+            .iter()
+            .map(|(name, _)| name)
+            .chain(element.children.iter().map(|child| &child.name));
+        for name in names.filter(|name| *name != "id" && !known.split(' ').any(|it| it == *name)) {
+            self.report.differs(origin, format!("its `{name}` has no equivalent, and is ignored"));
+        }
+    }
+
+    /// The groups that an id in a constraint stands for. One that was not imported is reported.
+    fn groups_of(&mut self, id: &str, origin: &Origin) -> Vec<usize> {
+        let found = self.by_id.get(id).cloned().unwrap_or_default();
+        match found.as_slice() {
+            [] if self.fences.contains(id) => self
+                .report
+                .differs(origin, "fence devices are not placed or ordered: every node can use them"),
+            [] => self.report.no_equivalent(origin, format!("it names `{id}`, which is not in the new file")),
+            [one] if self.groups[*one].members.iter().skip(1).any(|member| member == id) => {
+                self.report.differs(
+                    origin,
+                    format!(
+                        "it holds for the whole group {}, not only from `{id}` on",
+                        self.groups[*one].name
+                    ),
+                );
+            }
+            _ => {}
+        }
+        found
+    }
+
+    fn into_draft(mut self) -> Draft {
+        implied::name_whole_chains(&mut self.groups);
+        implied::lower_yielding_groups(&mut self.groups);
+        let is_opt_in = self.properties.flag("symmetric-cluster") == Some(false);
+        implied::forbid_unrunnable_groups(&mut self.groups, &self.nodes, is_opt_in, self.report);
+        let groups: Vec<Section> =
+            self.groups.into_iter().map(|group| group.into_section(&self.nodes, is_opt_in)).collect();
+        for node in self.nodes.iter_mut().filter(|_| self.needs_uname) {
+            node.section.insert(
+                "attributes",
+                rules::UNAME,
+                crate::draft::quoted(&node.old_name),
+                &node.section.origin(),
+            );
+        }
+        Draft(
+            [self.cluster]
+                .into_iter()
+                .chain(self.nodes.into_iter().map(|node| node.section))
+                .chain(groups)
+                .collect(),
+        )
+    }
+}
+
+impl Group {
+    /// Keeps it, or its primary, from every node.
+    fn forbid(&mut self, only_primary: bool, why: &str) {
+        if self.is_forbidden {
+            return;
+        }
+        let mut rule = Section::new(&format!("[[group.rule]]  # {why}"), &self.section.origin());
+        if only_primary {
+            rule.set("primary", true);
+        }
+        rule.set_text("from", "2000-01-01");
+        rule.set_text("then", "never");
+        self.is_forbidden |= !only_primary;
+        self.rules.push(rule);
+    }
+
+    /// Pacemaker runs nothing on a node whose scores add up to less than zero.
+    fn possible_nodes<'n>(&self, nodes: &'n [Node], is_opt_in: bool) -> Vec<&'n Node> {
+        let is_possible = |index: &usize| self.scores.get(index).map_or(!is_opt_in, |score| *score >= 0);
+        (0..nodes.len()).filter(is_possible).map(|index| &nodes[index]).collect()
+    }
+
+    /// Whether the member with this id, or else the group as a whole, lacks a member that was stopped.
+    fn is_partly_stopped(&self, id: &str) -> bool {
+        let has = |ids: &[String]| ids.iter().any(|it| it == id);
+        has(&self.stopped_members) || !self.stopped_members.is_empty() && !has(&self.members)
+    }
+
+    fn into_section(mut self, nodes: &[Node], is_opt_in: bool) -> Section {
+        let origin = self.section.origin();
+        if self.priority != 0 {
+            self.section.set("priority", self.priority);
+        }
+        let possible: Vec<&str> =
+            self.possible_nodes(nodes, is_opt_in).iter().map(|node| node.name.as_str()).collect();
+        if possible.is_empty() && (is_opt_in || !nodes.is_empty()) {
+            self.forbid(false, "no node was allowed");
+        } else if is_opt_in || possible.len() < nodes.len() {
+            self.section.set("possible_owners", quoted_list(&possible));
+        }
+        for (index, score) in self.scores.iter().filter(|(_, score)| **score > 0) {
+            self.section.insert("scores", &nodes[*index].name, score.min(&INFINITY), &origin);
+        }
+        for (target, (score, origin)) in &self.near {
+            self.section.insert("near", target, score, origin);
+        }
+        if let (Some(clones), Some(max)) = (&mut self.clones, self.copies_max) {
+            clones.set("max", if possible.is_empty() { max } else { max.min(possible.len()) });
+        }
+        self.section.children.splice(..0, self.clones.into_iter().chain(self.rules));
+        self.section
+    }
+}

@@ -1,0 +1,133 @@
+//! Reading a CIB: references, sets of name-value pairs, scores and flags.
+
+use crate::report::Report;
+use crate::xml::Element;
+use std::collections::BTreeMap;
+
+/// Pacemaker's `INFINITY`.
+pub(super) const INFINITY: i64 = 1_000_000;
+
+pub(super) fn parse_score(text: &str) -> Option<i64> {
+    match text.trim().to_lowercase().trim_start_matches('+') {
+        "infinity" | "inf" => Some(INFINITY),
+        "-infinity" | "-inf" => Some(-INFINITY),
+        // Pacemaker ignores a fraction.
+        number => number.split('.').next()?.parse::<i64>().ok().map(|score| score.clamp(-INFINITY, INFINITY)),
+    }
+}
+
+/// Minus infinity beats infinity, and that beats every number.
+pub(super) fn add_scores(a: i64, b: i64) -> i64 {
+    match (a.min(b), a.max(b)) {
+        (least, _) if least <= -INFINITY => -INFINITY,
+        (_, INFINITY) => INFINITY,
+        _ => (a + b).clamp(-INFINITY, INFINITY),
+    }
+}
+
+pub(super) fn parse_flag(text: &str) -> Option<bool> {
+    match text.to_lowercase().as_str() {
+        "true" | "yes" | "on" | "y" | "1" => Some(true),
+        "false" | "no" | "off" | "n" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+pub(super) fn is_promoted(role: &str) -> bool {
+    ["promoted", "master"].contains(&role.to_lowercase().as_str())
+}
+
+pub(super) fn is_unpromoted(role: &str) -> bool {
+    ["unpromoted", "slave"].contains(&role.to_lowercase().as_str())
+}
+
+/// The `<nvpair>` that counts for each name.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Pairs<'c>(pub(super) BTreeMap<String, &'c Element>);
+
+impl<'c> Pairs<'c> {
+    pub(super) fn get(&self, name: &str) -> Option<&'c str> {
+        self.0.get(name).map(|pair| pair.text("value"))
+    }
+
+    pub(super) fn flag(&self, name: &str) -> Option<bool> {
+        parse_flag(self.get(name)?)
+    }
+
+    pub(super) fn score(&self, name: &str) -> Option<i64> {
+        parse_score(self.get(name)?)
+    }
+
+    /// Adds the names that are not set here.
+    pub(super) fn inheriting(mut self, parent: &Self) -> Self {
+        for (name, pair) in &parent.0 {
+            self.0.entry(name.clone()).or_insert(pair);
+        }
+        self
+    }
+}
+
+/// The elements of a configuration by their kinds and ids.
+pub(super) struct Cib<'c>(BTreeMap<(&'c str, &'c str), &'c Element>);
+
+impl<'c> Cib<'c> {
+    pub(super) fn new(configuration: &'c Element) -> Self {
+        let (mut by_id, mut left) = (BTreeMap::new(), vec![configuration]);
+        while let Some(element) = left.pop() {
+            by_id.extend(element.get("id").map(|id| ((element.name.as_str(), id), element)));
+            left.extend(&element.children);
+        }
+        Self(by_id)
+    }
+
+    pub(super) fn find(&self, kind: &'c str, id: &'c str) -> Option<&'c Element> {
+        self.0.get(&(kind, id)).copied()
+    }
+
+    /// The element, or the one that its `id-ref` names.
+    pub(super) fn resolve(&self, element: &'c Element) -> Result<&'c Element, String> {
+        let Some(id) = element.get("id-ref") else { return Ok(element) };
+        self.find(&element.name, id).ok_or_else(|| format!("it refers to `{id}`, which does not exist"))
+    }
+
+    pub(super) fn resolve_or_report(&self, element: &'c Element, report: &mut Report) -> Option<&'c Element> {
+        self.resolve(element).map_err(|why| report.no_equivalent(&element.origin(), why)).ok()
+    }
+
+    /// The pairs in the sets of a kind. The first parent, and in it the set with the highest score, goes first.
+    pub(super) fn pairs(
+        &self,
+        parents: impl IntoIterator<Item = &'c Element>,
+        kind: &'static str,
+        report: &mut Report,
+    ) -> Pairs<'c> {
+        let mut pairs = Pairs::default();
+        for parent in parents {
+            let mut sets: Vec<_> =
+                parent.all(kind).filter_map(|set| self.resolve_or_report(set, report)).collect();
+            sets.sort_by_key(|set| -parse_score(set.text("score")).unwrap_or(0));
+            for set in sets {
+                if set.all("rule").next().is_some() {
+                    report.no_equivalent(
+                        &set.origin(),
+                        "settings cannot depend on a rule; write the values into each resource",
+                    );
+                    continue;
+                }
+                // Heartbeat wrapped them in <attributes>, and wrote options with underscores.
+                for written in set.all("nvpair").chain(set.below("attributes")) {
+                    let Some(pair) = self.resolve_or_report(written, report) else { continue };
+                    let name = written.get("name").unwrap_or(pair.text("name"));
+                    let is_option = ["meta_attributes", "cluster_property_set"].contains(&kind);
+                    let name = if is_option {
+                        name.replace('_', "-").replace("master-", "promoted-")
+                    } else {
+                        name.to_owned()
+                    };
+                    pairs.0.entry(name).or_insert(pair);
+                }
+            }
+        }
+        pairs
+    }
+}

@@ -1,0 +1,154 @@
+//! The cluster's properties, its nodes, and the sections that are neither resources nor constraints.
+
+use super::{Node, Translation};
+use crate::draft::{Section, quoted};
+use crate::secrets::printable;
+use crate::words::dns_label;
+use crate::xml::Element;
+use std::collections::BTreeMap;
+
+/// Properties that Pacemaker writes itself.
+const RECORDS: [&str; 5] =
+    ["dc-version", "cluster-infrastructure", "last-lrm-refresh", "have-watchdog", "expected-quorum-votes"];
+
+impl<'c> Translation<'c> {
+    pub(super) fn add_properties(&mut self) {
+        let name = self.properties.get("cluster-name").map(dns_label).filter(|name| !name.is_empty());
+        self.cluster.set_text("name", name.as_deref().unwrap_or("cluster"));
+        if self.properties.flag("maintenance-mode") == Some(true) {
+            self.cluster.set("maintenance", true);
+        }
+        for (name, pair) in self.properties.0.iter().filter(|(name, _)| !RECORDS.contains(&name.as_str())) {
+            let origin = pair.origin();
+            match (name.as_str(), pair.text("value")) {
+                ("cluster-name" | "maintenance-mode" | "symmetric-cluster" | "stop-all-resources", _)
+                | ("default-resource-stickiness", _)
+                | ("no-quorum-policy", "stop")
+                | ("placement-strategy", "default" | "balanced") => self.report.same(&origin),
+                ("no-quorum-policy", _) => {
+                    self.report.differs(&origin, "a node without a quorum always stops its groups; give two nodes a third vote");
+                }
+                ("placement-strategy", _) => self.report.differs(&origin, "of equal nodes, the one with most room left is chosen"),
+                ("stonith-enabled" | "fencing-enabled", _) => self.report.differs(
+                    &origin,
+                    "only groups with shared storage need a fence or a watchdog; `steadfast apply` names them",
+                ),
+                _ => self.report.no_equivalent(&origin, "there is no such property; `profile` sets all timers"),
+            }
+        }
+        self.report_meta(&self.resource_defaults.clone());
+        for (_, pair) in self
+            .operation_defaults
+            .0
+            .iter()
+            .filter(|(name, _)| !["timeout", "on-fail", "record-pending"].contains(&name.as_str()))
+        {
+            self.report.no_equivalent(
+                &pair.origin(),
+                "of the defaults of operations, only `timeout` and `on-fail` are imported",
+            );
+        }
+    }
+
+    /// Pacemaker ignores utilization unless a strategy is set.
+    pub(super) fn counts_utilization(&self) -> bool {
+        self.properties.get("placement-strategy").is_some_and(|strategy| strategy != "default")
+    }
+
+    pub(super) fn add_nodes(&mut self, configuration: &'c Element) {
+        let short_name = |node: &Element| dns_label(node.text("uname").split('.').next().unwrap_or_default());
+        let mut short_names: BTreeMap<String, usize> = BTreeMap::new();
+        configuration.below("nodes").for_each(|node| *short_names.entry(short_name(node)).or_default() += 1);
+        for node in configuration.below("nodes") {
+            let (short, origin) = (short_name(node), node.origin());
+            let name = if short_names[&short] == 1 { short } else { dns_label(node.text("uname")) };
+            if ["remote", "ping"].contains(&node.text("type")) {
+                self.report
+                    .no_equivalent(&origin, "there are no remote nodes; make the machine a full member");
+            } else if self.nodes.len() == declaration::NODES_MAX
+                || self.nodes.iter().any(|known| known.name == name)
+            {
+                self.report.no_equivalent(&origin, "another node has this name, or there are too many");
+            } else {
+                self.add_node(node, name);
+            }
+        }
+    }
+
+    fn add_node(&mut self, node: &'c Element, name: String) {
+        let (origin, old_name) = (node.origin(), node.text("uname").to_owned());
+        let mut section = Section::named("[[node]]", &name, &origin);
+        self.report.same(&origin);
+        if name != old_name {
+            self.report.differs(&origin, format!("it is called {name}: the name of a node is one DNS label"));
+        }
+        let built_in = [("#uname", old_name.as_str()), ("#id", node.text("id")), ("#kind", "cluster")];
+        let mut attributes = BTreeMap::from(built_in.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let pairs = self.cib.pairs([node], "instance_attributes", self.report);
+        for (key, pair) in &pairs.0 {
+            attributes.insert(key.clone(), pair.text("value").to_owned());
+            match (key.as_str(), pairs.flag(key)) {
+                ("standby", Some(true)) => self
+                    .report
+                    .differs(&origin, format!("it is on standby: run `steadfast node drain {name}`")),
+                ("maintenance", Some(true)) => {
+                    self.report.differs(&origin, format!("it is in maintenance: run `steadfast node pause {name}`, and `maintenance on` for its groups"));
+                }
+                ("standby" | "maintenance", _) => {}
+                _ if key.starts_with("master-") => {}
+                _ => section.insert(
+                    "attributes",
+                    key,
+                    quoted(printable(key, pair.text("value"), &origin, self.report)),
+                    &pair.origin(),
+                ),
+            }
+        }
+        let capacity = self.utilization(&[node]);
+        for (key, amount) in &capacity {
+            section.insert("capacity", key, amount, &origin);
+        }
+        self.nodes.push(Node { old_name, name, attributes, capacity, section });
+    }
+
+    pub(super) fn utilization(&mut self, parents: &[&'c Element]) -> BTreeMap<String, u64> {
+        let mut amounts = BTreeMap::new();
+        for (key, pair) in self.cib.pairs(parents.iter().copied(), "utilization", self.report).0 {
+            match pair.text("value").parse::<u32>() {
+                Ok(amount) if self.counts_utilization() => drop(amounts.insert(key, amount.into())),
+                Ok(_) => self
+                    .report
+                    .differs(&pair.origin(), "it is left out: without `placement-strategy` it had no effect"),
+                Err(_) => self.report.no_equivalent(&pair.origin(), "its amount is no whole number"),
+            }
+        }
+        amounts
+    }
+
+    pub(super) fn add_other_sections(&mut self, configuration: &'c Element) {
+        for tag in configuration.below("tags") {
+            let groups = tag.children.iter().flat_map(|it| self.groups_of(it.text("id"), &tag.origin()));
+            let mut seen = std::collections::BTreeSet::new();
+            let groups = groups.filter(|group| seen.insert(*group)).collect();
+            self.by_id.insert(tag.text("id").to_owned(), groups);
+        }
+        for section in &configuration.children {
+            let advice = match section.name.as_str() {
+                "crm_config" | "nodes" | "resources" | "constraints" | "rsc_defaults" | "op_defaults"
+                | "tags" => continue,
+                "alerts" => {
+                    "alert agents read other variables; add a [[notify]] with a mail, a web hook or a command"
+                }
+                "acls" => "use the roles viewer and operator: `steadfast credential create NAME --role ROLE`",
+                "fencing-topology" => {
+                    "list the files of the devices in `fence` of the node, in the order of the levels"
+                }
+                _ => {
+                    self.report.no_equivalent(&section.origin(), "this section is not known");
+                    continue;
+                }
+            };
+            section.children.iter().for_each(|child| self.report.no_equivalent(&child.origin(), advice));
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! Colocations and orders, between two resources or between sets of them.
+
+use super::Translation;
+use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_flag, parse_score};
+use crate::draft::{quoted, quoted_list};
+use crate::report::Origin;
+use crate::xml::Element;
+
+/// Sets relate every member to every other one, so their size is bounded.
+const MEMBERS_MAX: usize = 200;
+
+/// A group in a constraint, with its role or action.
+#[derive(Clone, Copy)]
+struct Member<'c> {
+    group: usize,
+    id: &'c str,
+    qualifier: &'c str,
+}
+
+struct Set<'c> {
+    members: Vec<Member<'c>>,
+    is_sequential: bool,
+    requires_all: bool,
+    score: Option<i64>,
+}
+
+impl<'c> Translation<'c> {
+    fn members(&mut self, id: &'c str, qualifier: &'c str, origin: &Origin) -> Vec<Member<'c>> {
+        self.groups_of(id, origin).into_iter().map(|group| Member { group, id, qualifier }).collect()
+    }
+
+    /// The sets of a constraint. A plain one has a set for each of its `ends`: an id with its role or action.
+    fn sets(
+        &mut self,
+        constraint: &'c Element,
+        ends: [(&'c str, &'c str); 2],
+        qualifier: &str,
+    ) -> Result<Vec<Set<'c>>, String> {
+        let (origin, mut sets) = (constraint.origin(), Vec::new());
+        for set in constraint.all("resource_set") {
+            let set = self.cib.resolve(set)?;
+            self.report_unknown(set, "sequential require-all role action score resource_ref", &origin);
+            let members =
+                set.children.iter().flat_map(|it| self.members(it.text("id"), set.text(qualifier), &origin));
+            let [is_sequential, requires_all] =
+                ["sequential", "require-all"].map(|key| parse_flag(set.text(key)) != Some(false));
+            sets.push(Set {
+                members: members.take(MEMBERS_MAX + 1).collect(),
+                is_sequential,
+                requires_all,
+                score: parse_score(set.text("score")),
+            });
+        }
+        if sets.is_empty() {
+            sets.extend(ends.map(|(id, it)| Set {
+                members: self.members(id, it, &origin),
+                is_sequential: false,
+                requires_all: true,
+                score: None,
+            }));
+        }
+        if sets.iter().map(|set| set.members.len()).sum::<usize>() > MEMBERS_MAX {
+            return Err(format!("it relates more than {MEMBERS_MAX} resources; split it"));
+        }
+        Ok(sets)
+    }
+
+    fn target(&self, member: Member<'_>, is_primary: bool) -> String {
+        let group = &self.groups[member.group];
+        if is_primary && group.has_primaries { format!("{}:primary", group.name) } else { group.name.clone() }
+    }
+
+    pub(super) fn add_colocation(&mut self, constraint: &'c Element) -> Result<(), String> {
+        let origin = constraint.origin();
+        self.report_unknown(
+            constraint,
+            "rsc with-rsc rsc-role with-rsc-role score node-attribute resource_set",
+            &origin,
+        );
+        if !["", "#uname"].contains(&constraint.text("node-attribute")) {
+            return Err(
+                "groups share or avoid a node, not an attribute; see `apart_by` and `possible_owners`"
+                    .to_owned(),
+            );
+        }
+        let ends = [("rsc", "rsc-role"), ("with-rsc", "with-rsc-role")]
+            .map(|(id, role)| (constraint.text(id), constraint.text(role)));
+        if ends.iter().all(|(id, _)| self.cib.find("template", id).or(self.cib.find("tag", id)).is_some()) {
+            return Err("Pacemaker ignored it too, because it names two templates or tags".to_owned());
+        }
+        let sets = self.sets(constraint, ends, "role")?;
+        let score =
+            parse_score(constraint.text("score")).or(sets[0].score).ok_or("its score is no number")?;
+        // In a set each member follows the one before it. Of two sets, the first follows the second.
+        for set in sets.iter().filter(|set| set.is_sequential) {
+            let score = set.score.unwrap_or(score);
+            for (index, member) in set.members.iter().enumerate().skip(1) {
+                let earlier = &set.members[if score < 0 { 0 } else { index - 1 }..index];
+                earlier.iter().for_each(|with| self.colocate(*member, *with, score, &origin));
+            }
+        }
+        for pair in sets.windows(2) {
+            let count = |set: &Set<'_>| if set.is_sequential && score > 0 { 1 } else { MEMBERS_MAX };
+            for member in pair[0].members.iter().take(count(&pair[0])) {
+                pair[1]
+                    .members
+                    .iter()
+                    .rev()
+                    .take(count(&pair[1]))
+                    .for_each(|with| self.colocate(*member, *with, score, &origin));
+            }
+        }
+        Ok(())
+    }
+
+    fn colocate(&mut self, member: Member<'c>, with: Member<'c>, score: i64, origin: &Origin) {
+        let has_role = |it: Member<'_>, role: fn(&str) -> bool| {
+            role(it.qualifier) && self.groups[it.group].has_primaries
+        };
+        if score == 0 || (member.group == with.group && score > 0) {
+            return;
+        }
+        if has_role(member, is_unpromoted) {
+            return self.report.no_equivalent(
+                origin,
+                "replicas cannot be placed by themselves; let the other group follow them",
+            );
+        }
+        if has_role(member, is_promoted) {
+            return self.colocate_primary(member, with, score, origin);
+        }
+        if is_promoted(with.qualifier) && !has_role(with, is_promoted) {
+            return self
+                .report
+                .no_equivalent(origin, format!("it had no effect, because `{}` is never promoted", with.id));
+        }
+        if has_role(with, is_unpromoted) {
+            if score == -INFINITY {
+                self.report.differs(origin, "it avoids the replicas, and joins one if no other node is left");
+            }
+            // A replica is a copy that is not the primary.
+            let score = score.max(1 - INFINITY);
+            self.relate(member.group, Member { qualifier: "", ..with }, score, origin);
+            return self.relate(member.group, Member { qualifier: "Promoted", ..with }, -score, origin);
+        }
+        self.relate(member.group, with, score, origin);
+    }
+
+    fn colocate_primary(&mut self, member: Member<'c>, with: Member<'c>, score: i64, origin: &Origin) {
+        if score == INFINITY && self.groups[with.group].is_forbidden {
+            self.groups[member.group].forbid(true, "the group that its primary followed was stopped");
+        }
+        if self.groups[with.group].clones.is_some() {
+            return self.report.no_equivalent(
+                origin,
+                "a primary cannot follow another clone; put both resources into one group",
+            );
+        }
+        self.report
+            .differs(origin, format!("it is reversed: `{}` follows the primary of `{}`", with.id, member.id));
+        self.colocate(with, member, score, origin);
+    }
+
+    /// A stopped member is left out of its group, which must not let those start that needed the member.
+    fn forbid_if_stopped(&mut self, dependent: usize, needed: Member<'c>, origin: &Origin) {
+        if self.groups[needed.group].is_partly_stopped(needed.id) {
+            self.groups[dependent].forbid(false, "it needs a resource that was stopped");
+            self.report.differs(origin, "it needs a stopped resource, so a rule in the file keeps the dependent group from every node");
+        }
+    }
+
+    /// A resource runs with its `container`, and starts after it.
+    pub(super) fn add_containers(&mut self) {
+        for (id, pair) in std::mem::take(&mut self.contained) {
+            let origin = pair.origin();
+            self.report.differs(&origin, "a failure of the resource does not restart its container");
+            for (inner, outer) in
+                self.members(id, "", &origin).into_iter().zip(self.members(pair.text("value"), "", &origin))
+            {
+                self.colocate(inner, outer, INFINITY, &origin);
+                self.order(outer, inner, "start_after", &origin);
+            }
+        }
+    }
+
+    fn relate(&mut self, dependent: usize, with: Member<'c>, score: i64, origin: &Origin) {
+        let target = self.target(with, is_promoted(with.qualifier));
+        if score == INFINITY {
+            self.forbid_if_stopped(dependent, with, origin);
+        }
+        let group = &mut self.groups[dependent];
+        if score == INFINITY {
+            group.follows.push((with.group, target.clone(), origin.clone()));
+        } else if score == -INFINITY {
+            group.yields_to.push(with.group);
+        }
+        match score {
+            INFINITY => group.section.push("runs_with", quoted(&target), origin),
+            _ if score == -INFINITY => group.section.push("never_with", quoted(&target), origin),
+            _ => {
+                let (sum, _) = group.near.entry(target).or_insert((0, origin.clone()));
+                *sum = add_scores(*sum, score);
+            }
+        }
+    }
+
+    pub(super) fn add_order(&mut self, constraint: &'c Element) -> Result<(), String> {
+        let origin = constraint.origin();
+        self.report_unknown(
+            constraint,
+            "first then first-action then-action kind score symmetrical require-all resource_set",
+            &origin,
+        );
+        let action = constraint.text("first-action");
+        let ends = [
+            (constraint.text("first"), action),
+            (constraint.text("then"), constraint.get("then-action").unwrap_or(action)),
+        ];
+        let sets = self.sets(constraint, ends, "action")?;
+        let key = match constraint.text("kind").to_lowercase().as_str() {
+            "serialize" => {
+                let names: Vec<_> =
+                    sets.iter().flat_map(|set| &set.members).map(|it| self.target(*it, false)).collect();
+                self.cluster.push("one_at_a_time", quoted_list(&names), &origin);
+                return Ok(());
+            }
+            "optional" => "prefer_after",
+            "" if parse_score(constraint.text("score")) == Some(0) => "prefer_after",
+            _ => "start_after",
+        };
+        if key == "start_after" && parse_flag(constraint.text("symmetrical")) == Some(false) {
+            self.report
+                .differs(&origin, "it is symmetrical now: the later group stops when the earlier one does");
+        }
+        for pair in sets.iter().filter(|set| set.is_sequential).flat_map(|set| set.members.windows(2)) {
+            self.order(pair[0], pair[1], key, &origin);
+        }
+        sets.windows(2).for_each(|pair| self.order_sets(&pair[0], &pair[1], key, &origin));
+        if parse_flag(constraint.text("require-all")) == Some(false) {
+            // Any copy of the first clone is enough, on whichever node.
+            for first in &sets[0].members {
+                self.groups[first.group].clones.iter_mut().for_each(|clones| clones.set("interleave", false));
+            }
+        }
+        Ok(())
+    }
+
+    fn order_sets(&mut self, earlier: &Set<'c>, later: &Set<'c>, key: &'static str, origin: &Origin) {
+        let count = |set: &Set<'_>| if set.is_sequential { 1 } else { MEMBERS_MAX };
+        for then in later.members.iter().take(count(later)) {
+            if earlier.requires_all || key != "start_after" || earlier.members.len() < 2 {
+                for first in earlier.members.iter().rev().take(count(earlier)) {
+                    self.order(*first, *then, key, origin);
+                }
+            } else {
+                let choice: Vec<_> =
+                    earlier.members.iter().map(|it| self.target(*it, it.qualifier == "promote")).collect();
+                self.groups[then.group].section.push(key, quoted_list(&choice), origin);
+            }
+        }
+    }
+
+    fn order(&mut self, first: Member<'c>, then: Member<'c>, mut key: &'static str, origin: &Origin) {
+        let starts = |it: Member<'_>| ["", "start", "promote"].contains(&it.qualifier);
+        let is_of_primary = |it: Member<'_>| {
+            ["promote", "demote"].contains(&it.qualifier) && self.groups[it.group].has_primaries
+        };
+        let (first, then) = match (starts(first), starts(then)) {
+            (true, true) => (first, then),
+            (false, false) => (then, first),
+            _ => {
+                return self.report.no_equivalent(
+                    origin,
+                    "a start cannot wait for a stop, or a stop for a start; see `never_with`",
+                );
+            }
+        };
+        if first.group == then.group {
+            return self
+                .report
+                .differs(origin, "both are in one group, whose order is that of `depends_on`; check it");
+        }
+        if is_of_primary(then) {
+            key = "prefer_after";
+            self.report
+                .differs(origin, "a promotion cannot wait for another group; only the starts are ordered");
+        }
+        let target = self.target(first, is_of_primary(first) && key == "start_after");
+        if key == "start_after" {
+            self.forbid_if_stopped(then.group, first, origin);
+            self.groups[then.group].waits_for.push(first.group);
+        }
+        self.groups[then.group].section.push(key, quoted(&target), origin);
+    }
+}

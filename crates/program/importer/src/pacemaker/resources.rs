@@ -1,0 +1,251 @@
+//! Top-level resources, groups and clones, with their meta attributes.
+
+use super::cib::{INFINITY, Pairs, add_scores, is_unpromoted};
+use super::primitive::Primitive;
+use super::{Group, Translation};
+use crate::draft::{Section, quoted_list};
+use crate::secrets::printable;
+use crate::words::valid_name;
+use crate::xml::Element;
+use std::collections::BTreeMap;
+
+/// Meta attributes that are translated, or that change nothing here.
+const KNOWN_META: &str = "resource-stickiness priority target-role is-managed maintenance migration-threshold \
+    failure-timeout multiple-active critical clone-max clone-min promoted-max promoted-node-max promotable interleave \
+    ordered container notify description comment";
+
+impl<'c> Translation<'c> {
+    pub(super) fn report_meta(&mut self, meta: &Pairs<'c>) {
+        for (name, pair) in
+            meta.0.iter().filter(|(name, _)| !KNOWN_META.split_whitespace().any(|it| it == *name))
+        {
+            let origin = pair.origin();
+            match (name.as_str(), meta.flag(name)) {
+                ("globally-unique" | "allow-migrate", Some(false))
+                | ("clone-node-max" | "collocated", Some(true)) => {}
+                ("globally-unique" | "clone-node-max", _) => {
+                    self.report.differs(
+                        &origin,
+                        "copies are all alike, and a node runs one; write a group for each if they differ",
+                    );
+                }
+                ("allow-migrate", _) => {
+                    self.report.differs(&origin, "there is no live migration: a move stops and starts it");
+                }
+                ("collocated", _) => {
+                    self.report.differs(&origin, "the resources of a group always share their node");
+                }
+                ("remote-node", _) => self
+                    .report
+                    .no_equivalent(&origin, "there are no guest nodes; make the guest a full member"),
+                _ => self.report.no_equivalent(&origin, "there is no such setting of a resource"),
+            }
+        }
+    }
+
+    /// The primitives below an element, each with the meta attributes that it inherits. `ids` gets all ids on the way.
+    fn collect(
+        &mut self,
+        element: &'c Element,
+        inherited: &Pairs<'c>,
+        ids: &mut Vec<&'c str>,
+    ) -> Vec<Primitive<'c>> {
+        let (id, origin) = (element.text("id"), element.origin());
+        let template = element.get("template").and_then(|name| self.cib.find("template", name));
+        let own = self.cib.pairs([element].into_iter().chain(template), "meta_attributes", self.report);
+        let meta = own.clone().inheriting(inherited);
+        let primitives: Vec<_> = match element.name.as_str() {
+            "primitive" => self.primitive(element, template, meta).into_iter().collect(),
+            "group" | "clone" | "master" | "master_slave" => {
+                let is_part = |child: &&Element| {
+                    !["meta_attributes", "instance_attributes", "utilization"].contains(&child.name.as_str())
+                };
+                let mut all: Vec<_> = element
+                    .children
+                    .iter()
+                    .filter(is_part)
+                    .flat_map(|it| self.collect(it, &meta, ids))
+                    .collect();
+                all.iter_mut().for_each(|primitive| primitive.sources.push(element));
+                all
+            }
+            "template" => Vec::new(),
+            "bundle" => {
+                self.report.no_equivalent(
+                    &origin,
+                    "there are no bundles; put an ocf:heartbeat:podman and its address into a group",
+                );
+                Vec::new()
+            }
+            other => {
+                self.report.no_equivalent(&origin, format!("<{other}> is no known kind of resource"));
+                Vec::new()
+            }
+        };
+        if !primitives.is_empty() {
+            self.report_meta(&own);
+            self.report.same(&origin);
+            ids.extend([id].into_iter().chain(element.get("template")));
+        } else if element.children.iter().any(|child| self.fences.contains(child.text("id"))) {
+            self.fences.insert(id.to_owned());
+        }
+        self.primitives.insert(id.to_owned(), primitives.iter().map(|it| it.id.to_owned()).collect());
+        primitives
+    }
+
+    pub(super) fn add_resource(&mut self, top: &'c Element) {
+        let (mut ids, defaults) = (Vec::new(), self.resource_defaults.clone());
+        let primitives = self.collect(top, &defaults, &mut ids);
+        let Some(first) = primitives.first() else { return };
+        let (origin, name) = (top.origin(), valid_name(top.text("id")));
+        if name != top.text("id") {
+            self.report.differs(&origin, format!("it is called {name}"));
+        }
+        let thresholds =
+            primitives.iter().filter_map(|it| it.meta.score("migration-threshold")).filter(|it| *it > 0);
+        let mut group = Group {
+            section: Section::named("[[group]]", &name, &origin),
+            name,
+            members: primitives.iter().map(|it| it.id.to_owned()).collect(),
+            clones: None,
+            copies_max: None,
+            has_primaries: false,
+            failures_max: thresholds.min().unwrap_or(INFINITY),
+            scores: BTreeMap::new(),
+            near: BTreeMap::new(),
+            rules: Vec::new(),
+            priority: primitives.iter().filter_map(|it| it.meta.score("priority")).max().unwrap_or(0),
+            follows: Vec::new(),
+            yields_to: Vec::new(),
+            is_forbidden: false,
+            stopped_members: Vec::new(),
+            copies_min: 0,
+            waits_for: Vec::new(),
+            uses: BTreeMap::new(),
+        };
+        if let Some(description) = top.get("description") {
+            group
+                .section
+                .set_text("description", printable("description", description, &origin, self.report));
+        }
+        self.add_copies(&mut group, top, &primitives);
+        self.add_policies(&mut group, &primitives, &first.meta);
+        self.add_members(&mut group, &primitives);
+        ids.dedup();
+        ids.into_iter().for_each(|id| self.by_id.entry(id.to_owned()).or_default().push(self.groups.len()));
+        self.groups.push(group);
+    }
+
+    fn add_copies(&mut self, group: &mut Group, top: &'c Element, primitives: &[Primitive<'c>]) {
+        if ["primitive", "group"].contains(&top.name.as_str()) {
+            return;
+        }
+        if primitives.iter().all(|it| it.kind == "ocf:heartbeat:IPaddr2") {
+            return self.report.differs(
+                &top.origin(),
+                "an address cannot be cloned: one node at a time has it, and all its traffic",
+            );
+        }
+        let meta = self.cib.pairs([top], "meta_attributes", self.report).inheriting(&self.resource_defaults);
+        add_clones(group, &meta, top.name != "clone");
+    }
+
+    fn add_policies(&mut self, group: &mut Group, primitives: &[Primitive<'c>], meta: &Pairs<'c>) {
+        let origin = group.section.origin();
+        let usual =
+            self.properties.score("default-resource-stickiness").unwrap_or(group.clones.is_some().into());
+        let stickiness = primitives
+            .iter()
+            .map(|it| it.meta.score("resource-stickiness").unwrap_or(usual))
+            .fold(0, add_scores);
+        if stickiness < INFINITY {
+            group.section.set_text("failback", "immediate");
+        }
+        if stickiness % INFINITY != 0 {
+            group.section.set("stickiness", stickiness);
+        }
+        match meta.get("multiple-active") {
+            Some("block") => group.section.set_text("found_twice", "block"),
+            Some("stop_unexpected") => group.section.set_text("found_twice", "keep_owner"),
+            Some("stop_start") => group.section.set_text("found_twice", "stop_all"),
+            Some(_) => self
+                .report
+                .differs(&origin, "if it is found twice, one copy runs afterwards; see `found_twice`"),
+            None => {}
+        }
+        for (key, amount) in primitives.iter().flat_map(|it| self.utilization(&it.sources)) {
+            *group.uses.entry(key).or_default() += amount;
+        }
+        group.uses.iter().for_each(|(key, amount)| group.section.insert("uses", key, amount, &origin));
+        if group.has_primaries && meta.get("target-role").is_some_and(is_unpromoted) {
+            group.forbid(true, "its target-role was Unpromoted");
+        }
+    }
+
+    fn add_members(&mut self, group: &mut Group, primitives: &[Primitive<'c>]) {
+        let is_stopped = |it: &Primitive<'_>| {
+            it.meta.get("target-role").is_some_and(|role| role.eq_ignore_ascii_case("stopped"))
+        };
+        let stops_all = self.properties.flag("stop-all-resources") == Some(true)
+            || group.copies_max.take_if(|max| *max == 0).is_some();
+        let first_stopped = if stops_all { Some(0) } else { primitives.iter().position(is_stopped) };
+        if first_stopped == Some(0) {
+            group.forbid(false, "it was stopped; remove this rule to start it");
+            self.report.differs(
+                &group.section.origin(),
+                "it was stopped, so a rule in the file keeps it from every node",
+            );
+        }
+        let is_unmanaged = |it: &Primitive<'_>| {
+            it.meta.flag("is-managed") == Some(false) || it.meta.flag("maintenance") == Some(true)
+        };
+        let are_all_unmanaged = primitives.iter().all(is_unmanaged);
+        if are_all_unmanaged {
+            group.section.set("unmanaged", true);
+        }
+        for (index, primitive) in primitives.iter().enumerate() {
+            let mut section = self.resource_section(primitive);
+            // On a clone, `ordered` is about the copies.
+            let is_ordered = group.clones.is_some() || primitive.meta.flag("ordered") != Some(false);
+            let before = primitives[..index].last().filter(|_| is_ordered).map(|it| valid_name(it.id));
+            if primitives.len() > 1 {
+                section.set("depends_on", quoted_list(before.as_slice()));
+            }
+            if is_unmanaged(primitive) && !are_all_unmanaged {
+                section.set("unmanaged", true);
+            }
+            if index > 0 && primitive.meta.flag("critical") == Some(false) {
+                section.set("optional", true);
+            }
+            section.is_disabled = first_stopped.is_some_and(|first| (1..=index).contains(&first));
+            if section.is_disabled {
+                group.stopped_members.push(primitive.id.to_owned());
+                self.report.differs(
+                    &section.origin(),
+                    "it was stopped while its group ran, so it is a comment in the file",
+                );
+            }
+            group.section.children.push(section);
+        }
+    }
+}
+
+fn add_clones(group: &mut Group, meta: &Pairs<'_>, is_master: bool) {
+    let mut clones = Section::new("[group.clones]", &group.section.origin());
+    group.copies_max = meta.get("clone-max").and_then(|max| max.parse().ok());
+    let primaries = meta.score("promoted-max").unwrap_or(1);
+    group.has_primaries = (is_master || meta.flag("promotable") == Some(true)) && primaries > 0;
+    if group.has_primaries {
+        clones.set("primaries", primaries);
+    }
+    if let Some(min) = meta.score("clone-min").filter(|min| *min > 1) {
+        clones.set("min", min);
+        group.copies_min = usize::try_from(min).unwrap_or_default();
+    }
+    for (old, key) in [("interleave", "interleave"), ("ordered", "one_by_one")] {
+        if meta.flag(old) == Some(true) {
+            clones.set(key, true);
+        }
+    }
+    group.clones = Some(clones);
+}

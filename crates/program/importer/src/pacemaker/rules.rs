@@ -1,0 +1,199 @@
+//! Rules as alternatives of conditions: a `[[group.rule]]` has only "and", so each alternative becomes a rule of its own.
+
+use super::{Node, Translation};
+use crate::draft::{quoted, quoted_list};
+use crate::secrets::is_secret;
+use crate::xml::Element;
+use model::desired::Condition;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The attribute that stands for `#uname` in the new file.
+pub(super) const UNAME: &str = "uname";
+
+/// A group has at most 100 rules.
+const ALTERNATIVES_MAX: usize = 100;
+
+/// Parts of one rule, counted along its references, which may form a circle.
+const PARTS_MAX: usize = 200;
+
+/// Conditions that hold together.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Alternative {
+    /// The attribute, and the condition as the declarative file writes it.
+    pub(super) node: Vec<(String, String)>,
+    /// `hours`, `days`, `from` or `until`, with a TOML value.
+    pub(super) time: Vec<(&'static str, String)>,
+}
+
+impl Alternative {
+    pub(super) fn of_attribute(attribute: &str, condition: &str) -> Self {
+        Self { node: vec![(attribute.to_owned(), condition.to_owned())], time: Vec::new() }
+    }
+
+    /// Whether it asks only for the identity of a node, which never changes.
+    pub(super) fn is_static(&self) -> bool {
+        self.time.is_empty()
+            && self.node.iter().all(|(attribute, _)| ["#uname", "#id", "#kind"].contains(&attribute.as_str()))
+    }
+
+    /// Whether its conditions on these attributes hold. As in Pacemaker, case does not matter.
+    pub(super) fn holds_for(&self, attributes: &BTreeMap<String, String>) -> bool {
+        self.node.iter().all(|(attribute, condition)| {
+            let value = attributes.get(attribute).map(|value| value.to_lowercase());
+            condition
+                .to_lowercase()
+                .parse::<Condition>()
+                .is_ok_and(|condition| condition.holds(value.as_deref()))
+        })
+    }
+}
+
+/// The alternatives of a rule. `remarks` gets the ways in which they are not exact.
+pub(super) fn alternatives<'c>(
+    translation: &Translation<'c>,
+    rule: &'c Element,
+    remarks: &mut Vec<&'static str>,
+) -> Result<Vec<Alternative>, String> {
+    expand(translation, rule, &mut (0..PARTS_MAX), remarks)
+}
+
+fn expand<'c>(
+    translation: &Translation<'c>,
+    part: &'c Element,
+    budget: &mut std::ops::Range<usize>,
+    remarks: &mut Vec<&'static str>,
+) -> Result<Vec<Alternative>, String> {
+    const TOO_LARGE: &str = "its rule is too large, or refers to itself; write it anew";
+    budget.next().ok_or(TOO_LARGE)?;
+    let part = translation.cib.resolve(part)?;
+    match part.name.as_str() {
+        "expression" => return expression(part, &translation.nodes, remarks),
+        "date_expression" => {
+            return Ok(vec![Alternative { node: Vec::new(), time: date_expression(part, remarks)? }]);
+        }
+        "rule" => {}
+        other => return Err(format!("a rule cannot have a <{other}>")),
+    }
+    let is_or = part.get("boolean-op").or(part.get("boolean_op")) == Some("or");
+    let mut all = if is_or { Vec::new() } else { vec![Alternative::default()] };
+    for child in &part.children {
+        let further = expand(translation, child, budget, remarks)?;
+        let both = |a: &Alternative, b: &Alternative| Alternative {
+            node: [&a.node[..], &b.node].concat(),
+            time: [&a.time[..], &b.time].concat(),
+        };
+        all = if is_or {
+            [all, further].concat()
+        } else {
+            all.iter().flat_map(|a| further.iter().map(move |b| both(a, b))).collect()
+        };
+        if all.len() > ALTERNATIVES_MAX {
+            return Err(TOO_LARGE.to_owned());
+        }
+    }
+    Ok(all)
+}
+
+fn expression(
+    part: &Element,
+    nodes: &[Node],
+    remarks: &mut Vec<&'static str>,
+) -> Result<Vec<Alternative>, String> {
+    let (attribute, value) = (part.text("attribute"), part.text("value"));
+    if !["", "literal"].contains(&part.text("value-source")) || is_secret(attribute, value) {
+        return Err(format!(
+            "it compares `{attribute}` with a parameter or a password; write the rule by hand"
+        ));
+    }
+    let condition = match part.text("operation") {
+        "eq" => value.to_owned(),
+        "ne" => format!("!= {value}"),
+        "defined" => "set".to_owned(),
+        "not_defined" => "not set".to_owned(),
+        "lt" | "lte" | "gt" | "gte"
+            if value.parse::<i64>().is_err() || ["string", "version"].contains(&part.text("type")) =>
+        {
+            remarks.push(
+                "only whole numbers are compared by size, so it lists the values that pass on today's nodes",
+            );
+            let values: BTreeSet<_> =
+                nodes.iter().filter_map(|node| node.attributes.get(attribute)).collect();
+            if values.is_empty() {
+                return Err(format!("`{attribute}` can be compared by size only with a whole number"));
+            }
+            let passing =
+                values.into_iter().filter(|it| passes_comparison(part, it) && !is_secret(attribute, it));
+            return Ok(passing.map(|it| Alternative::of_attribute(attribute, it)).collect());
+        }
+        "lt" => format!("< {value}"),
+        "lte" => format!("<= {value}"),
+        "gt" => format!("> {value}"),
+        "gte" => format!(">= {value}"),
+        other => return Err(format!("`{other}` is no known comparison")),
+    };
+    Ok(vec![Alternative::of_attribute(attribute, &condition)])
+}
+
+/// Whether a node's value passes an expression with `lt`, `lte`, `gt` or `gte`.
+fn passes_comparison(expression: &Element, value: &str) -> bool {
+    let limit = expression.text("value");
+    let version = |text: &str| {
+        text.trim_end_matches(".0").split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u64>>()
+    };
+    let order = match (expression.text("type"), value.parse::<f64>(), limit.parse::<f64>()) {
+        ("version", ..) => version(value).cmp(&version(limit)),
+        ("integer", Ok(value), Ok(limit)) => value.trunc().total_cmp(&limit.trunc()),
+        ("" | "number", Ok(value), Ok(limit)) => value.total_cmp(&limit),
+        _ => value.to_lowercase().cmp(&limit.to_lowercase()),
+    };
+    match expression.text("operation") {
+        "lt" => order.is_lt(),
+        "lte" => order.is_le(),
+        "gt" => order.is_gt(),
+        _ => order.is_ge(),
+    }
+}
+
+fn date_expression(
+    part: &Element,
+    remarks: &mut Vec<&'static str>,
+) -> Result<Vec<(&'static str, String)>, String> {
+    if let Some(spec) = part.all("date_spec").next() {
+        return spec
+            .attributes
+            .iter()
+            .filter(|(name, _)| name != "id")
+            .map(|(name, value)| date_spec(name, value))
+            .collect();
+    }
+    let ends: &[_] = match part.text("operation") {
+        _ if part.all("duration").next().is_some() => {
+            return Err("a rule has no duration; write its last day as `until`".to_owned());
+        }
+        "gt" => &[("start", "from")],
+        "lt" => &[("end", "until")],
+        _ => &[("start", "from"), ("end", "until")],
+    };
+    let mut time = Vec::new();
+    for (text, key) in ends.iter().filter_map(|(old, key)| Some((part.get(old)?, *key))) {
+        if text.len() > 10 || key == "until" {
+            remarks.push("dates count in whole days, the last one included");
+        }
+        time.push((key, quoted(text.get(..10).unwrap_or(text))));
+    }
+    if time.is_empty() { Err("its date has neither a start nor an end".to_owned()) } else { Ok(time) }
+}
+
+fn date_spec(name: &str, value: &str) -> Result<(&'static str, String), String> {
+    const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+    let (first, last) = value.split_once('-').unwrap_or((value, value));
+    match (name, first.parse::<usize>(), last.parse::<usize>()) {
+        ("hours", Ok(first), Ok(last @ 0..=23)) if first <= last => {
+            Ok(("hours", quoted(&format!("{first:02}-{:02}", (last + 1) % 24))))
+        }
+        ("weekdays", Ok(first @ 1..), Ok(last @ 1..=7)) if first <= last => {
+            Ok(("days", quoted_list(&DAYS[first - 1..last])))
+        }
+        _ => Err(format!("a rule knows ranges of hours, weekdays and dates, and not these `{name}`")),
+    }
+}

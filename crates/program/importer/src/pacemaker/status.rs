@@ -1,0 +1,144 @@
+//! The status section of a CIB: which nodes are up, and what runs where.
+
+use super::cib::{parse_flag, parse_score};
+use super::{Node, Translation};
+use crate::compare::{OldGroup, OldNode, OldState};
+use crate::xml::Element;
+use planner::{Standing, State};
+use std::collections::BTreeMap;
+
+impl<'c> Translation<'c> {
+    /// None if there is no status.
+    pub(super) fn old_state(&self, root: &'c Element) -> Option<OldState> {
+        root.below("status").next()?;
+        let has_quorum = parse_flag(root.text("have-quorum")) == Some(true);
+        let without_quorum = self.properties.get("no-quorum-policy").unwrap_or("stop");
+        let unix_ms =
+            root.text("execution-date").parse::<u32>().ok().map(|seconds| u64::from(seconds) * 1000);
+        let node = |node: &Node| {
+            let is_its = |it: &&Element| {
+                it.get("id") == node.attributes.get("#id").map(String::as_str)
+                    || it.text("uname") == node.old_name
+            };
+            let mut old = old_node(node, root.below("status").find(is_its).unwrap_or(&Element::default()));
+            self.forget_expired_failures(&mut old, unix_ms);
+            // With `ignore`, the advice of the report is taken as followed: there is a third vote.
+            if !has_quorum && without_quorum != "ignore" && old.standing != Standing::Down {
+                old.standing = Standing::Isolated;
+            }
+            old
+        };
+        let mut nodes: Vec<OldNode> = self.nodes.iter().map(node).collect();
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        let groups = self.groups.iter().map(|it| OldGroup {
+            name: it.name.clone(),
+            members: it.members.clone(),
+            failures_max: it.failures_max,
+        });
+        Some(OldState {
+            nodes,
+            groups: groups.collect(),
+            primitives: self.primitives.clone(),
+            fences: self.fences.clone(),
+            unix_ms,
+        })
+    }
+
+    /// A CIB that gives no time for itself is taken as old.
+    fn forget_expired_failures(&self, node: &mut OldNode, now_ms: Option<u64>) {
+        let mut last_failures_ms: BTreeMap<&str, u64> = BTreeMap::new();
+        for (name, seconds) in &node.attributes {
+            let id = name.strip_prefix("last-failure-").and_then(|rest| rest.split(['#', ':']).next());
+            let Some((id, seconds)) = id.zip(seconds.parse::<u32>().ok()) else { continue };
+            let last_ms = last_failures_ms.entry(id).or_default();
+            *last_ms = (u64::from(seconds) * 1000).max(*last_ms);
+        }
+        for (id, last_ms) in last_failures_ms {
+            let Some(timeout_ms) = self.failure_timeouts_ms.get(id) else { continue };
+            if now_ms.is_none_or(|now_ms| now_ms.saturating_sub(last_ms) > *timeout_ms) {
+                node.failures.remove(id);
+                node.resources.entry(id.to_owned()).and_modify(|(state, _)| *state = State::Online);
+            }
+        }
+    }
+}
+
+fn old_node(node: &Node, state: &Element) -> OldNode {
+    let transient = state.below("transient_attributes").flat_map(|set| &set.children);
+    let mut attributes = node.attributes.clone();
+    attributes.extend(transient.map(|pair| (pair.text("name").to_owned(), pair.text("value").to_owned())));
+    // Newer versions write the time since which it is so.
+    let is_set =
+        |text: &str| text == "online" || parse_flag(text).unwrap_or_else(|| text.parse::<u64>().is_ok());
+    let has = |name: &str| attributes.get(name).is_some_and(|value| is_set(value));
+    let standing = match () {
+        // Its resources go on even if Pacemaker has stopped there.
+        () if has("maintenance") => Standing::Paused,
+        () if !is_set(state.text("in_ccm"))
+            || !is_set(state.text("crmd"))
+            || state.text("join") != "member" =>
+        {
+            Standing::Down
+        }
+        () if has("standby") || has("shutdown") => Standing::Draining,
+        () => Standing::Up,
+    };
+    let mut old = OldNode {
+        old_name: node.old_name.clone(),
+        name: node.name.clone(),
+        standing,
+        attributes,
+        resources: BTreeMap::new(),
+        failures: BTreeMap::new(),
+    };
+    for (name, value) in &old.attributes {
+        if let Some(id) = name.strip_prefix("fail-count-").and_then(|rest| rest.split(['#', ':']).next()) {
+            *old.failures.entry(id.to_owned()).or_default() += parse_score(value).unwrap_or(0);
+        }
+    }
+    for resource in state.below("lrm").flat_map(|all| &all.children).filter(|_| standing != Standing::Down) {
+        replay_history(&mut old, resource);
+    }
+    old
+}
+
+/// Follows the recorded operations of a resource on a node to its present state.
+fn replay_history(node: &mut OldNode, resource: &Element) {
+    let id = resource.text("id").split(':').next().unwrap_or_default().to_owned();
+    let mut operations: Vec<&Element> = resource.children.iter().collect();
+    // A pending one has the number -1.
+    operations.sort_by_key(|operation| operation.text("call-id").parse::<u64>().unwrap_or(u64::MAX));
+    let (mut state, mut is_primary) = (State::Offline, false);
+    for operation in operations {
+        let is_probe = operation.text("interval") == "0";
+        // The third field of the key is the expected exit code.
+        let expects_stopped = operation.text("transition-key").split(':').nth(2) == Some("7");
+        let code = operation.text("rc-code");
+        // Invalid arguments, unimplemented, no permission, not installed, not configured.
+        if ["2", "3", "4", "5", "6"].contains(&code) {
+            node.failures.insert(id.clone(), super::cib::INFINITY);
+        }
+        (state, is_primary) = match (operation.text("operation"), code) {
+            ("start", _) if operation.text("op-status") == "-1" => (State::Online, false),
+            _ if operation.text("op-status") == "-1" => continue,
+            ("notify" | "cancel" | "reload", _) => continue,
+            ("stop" | "migrate_to", "0") => (State::Offline, false),
+            ("monitor", "7" | "5" | "2") if is_probe || expects_stopped => (State::Offline, false),
+            ("promote", "0") | (_, "8" | "191") => (State::Online, true),
+            // A failure stands until the resource was recovered.
+            ("monitor", "0") if state == State::Failed && !is_probe => continue,
+            ("monitor", "0" | "190") => (State::Online, is_primary),
+            (_, "0") => (State::Online, false),
+            ("stop", _) => (State::StopFailed, false),
+            _ => (State::Failed, is_primary),
+        };
+    }
+    if state != State::Offline {
+        // Old versions keep a promotion score for each instance that ever ran here.
+        let (own, of_any) = (format!("master-{}", resource.text("id")), format!("master-{id}:"));
+        if node.attributes.contains_key(&own) {
+            node.attributes.retain(|name, _| *name == own || !name.starts_with(&of_any));
+        }
+        node.resources.insert(id, (state, is_primary));
+    }
+}

@@ -1,0 +1,39 @@
+//! Recognises passwords, by the name of their parameter or by their shape. In doubt a value counts as one.
+
+use crate::report::{Origin, Report};
+use crate::words::pattern;
+use regex_lite::Regex;
+use std::sync::LazyLock;
+
+/// Stands in the file for a value that was withheld.
+const PLACEHOLDER: &str = "CHANGE-ME";
+
+pub(crate) fn is_secret(name: &str, value: &str) -> bool {
+    const WORDS: [&str; 8] = ["pass", "pwd", "secret", "token", "credential", "community", "cookie", "auth"];
+    // `password=…`, `user:password@host`, and the options of database clients and curl.
+    static VALUE: LazyLock<Regex> = LazyLock::new(|| {
+        pattern(
+            r"(?i)(pass\w*|pwd|secret\w*|token|key|auth\w*|bearer)\W?[=: ]|[:/][^\s:/@]+@|\s-[paw] ?\S*[^\s\d]|(-u|--user) ?\S+[:%]",
+        )
+    });
+    let name = name.to_lowercase();
+    let ends_with = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
+    let names_a_file = value.starts_with('/') && ends_with(&["file", "path", "dir", "script"]);
+    let names_a_secret = WORDS.iter().any(|word| name.contains(word)) || ends_with(&["pw", "key"]);
+    // Most values are plain words, and the pattern is slow.
+    let is_plain = !value.contains(['=', ':', ' ', '@', '-']);
+    !value.is_empty()
+        && (names_a_secret && !names_a_file || !is_plain && VALUE.is_match(&format!(" {value}")))
+}
+
+/// The value, or a placeholder with a line in the report.
+pub(crate) fn printable<'v>(name: &str, value: &'v str, origin: &Origin, report: &mut Report) -> &'v str {
+    if !is_secret(name, value) {
+        return value;
+    }
+    report.differs(
+        origin,
+        format!("`{name}` may hold a password and is not printed; replace {PLACEHOLDER} in the file"),
+    );
+    PLACEHOLDER
+}

@@ -1,0 +1,65 @@
+//! Splits lines into words as a shell does, and converts names and times.
+
+/// The words of a line without their quotes. A word that begins with one of `comments` ends it. None if a quote is open.
+pub(crate) fn split(line: &str, comments: &str) -> Option<Vec<String>> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut chars = line.chars().peekable();
+    while let Some(char) = chars.next() {
+        match (quote, char) {
+            (Some('"'), '\\') if chars.peek() == Some(&'"') => {
+                word.get_or_insert_default().extend(chars.next());
+            }
+            (Some(open), _) if char == open => quote = None,
+            (None, '"' | '\'') => (quote, word) = (Some(char), Some(word.unwrap_or_default())),
+            (None, _) if char.is_whitespace() => words.extend(word.take()),
+            (None, _) if word.is_none() && comments.contains(char) => break,
+            (None, '{' | '}') if !comments.is_empty() => {
+                words.extend(word.take().into_iter().chain([char.to_string()]));
+            }
+            _ => word.get_or_insert_default().push(char),
+        }
+    }
+    words.extend(word);
+    quote.is_none().then_some(words)
+}
+
+/// The nearest valid name of a group or a resource.
+pub(crate) fn valid_name(old: &str) -> String {
+    let kept = old.trim_start_matches(|c: char| !c.is_ascii_alphanumeric()).chars().take(64);
+    kept.map(|c| if c.is_ascii_alphanumeric() || "_.-".contains(c) { c } else { '-' }).collect()
+}
+
+/// The nearest valid name of a node or a cluster.
+pub(crate) fn dns_label(old: &str) -> String {
+    let label = valid_name(old).to_lowercase().replace(['_', '.'], "-");
+    label[..label.len().min(63)].trim_end_matches('-').to_owned()
+}
+
+/// A time of Pacemaker in milliseconds: `20`, `20s`, `2min`, `PT1M`.
+pub(crate) fn milliseconds(text: &str) -> Option<u64> {
+    let text = text.trim().to_lowercase();
+    let text = text.trim_start_matches("pt");
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit_ms = match unit.trim() {
+        "ms" | "msec" => 1,
+        "" | "s" | "sec" => 1_000,
+        "m" | "min" => 60_000,
+        "h" | "hr" => 3_600_000,
+        _ => return None,
+    };
+    number.parse::<u64>().ok()?.checked_mul(unit_ms)
+}
+
+/// A time as the declarative file has it.
+pub(crate) fn duration(ms: u64) -> String {
+    let unit = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")]
+        .into_iter()
+        .find(|(unit, _)| ms.is_multiple_of(*unit));
+    let (unit_ms, name) = unit.unwrap_or((1, "ms"));
+    format!("{}{name}", ms / unit_ms)
+}
+
+/// A pattern that is a constant of this crate; the tests use each.
+pub(crate) fn pattern(text: &str) -> regex_lite::Regex {
+    regex_lite::Regex::new(text).expect("a constant pattern")
+}

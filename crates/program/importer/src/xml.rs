@@ -1,0 +1,92 @@
+//! A tree of XML elements with their lines.
+
+use crate::report::{Origin, Unreadable};
+use quick_xml::Reader;
+use quick_xml::events::{BytesStart, Event};
+
+/// A CIB nests a dozen deep. The limit bounds every recursion over the tree.
+const DEPTH_MAX: usize = 48;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Element {
+    pub(crate) name: String,
+    pub(crate) line: u32,
+    pub(crate) attributes: Vec<(String, String)>,
+    pub(crate) children: Vec<Element>,
+}
+
+impl Element {
+    pub(crate) fn new(name: &str, line: u32, attributes: &[(&str, &str)]) -> Self {
+        let mut element = Self { name: name.to_owned(), line, ..Self::default() };
+        attributes.iter().for_each(|(name, value)| element.set(name, value));
+        element
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        self.attributes.push((name.to_owned(), value.to_owned()));
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.attributes.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// An attribute; empty if it is missing.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.get(name).unwrap_or_default()
+    }
+
+    pub(crate) fn all(&self, name: &'static str) -> impl Iterator<Item = &Element> {
+        self.children.iter().filter(move |child| child.name == name)
+    }
+
+    /// The children of the children with this name.
+    pub(crate) fn below(&self, name: &'static str) -> impl Iterator<Item = &Element> {
+        self.all(name).flat_map(|section| &section.children)
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        let subject = ["uname", "name", "id"].iter().find_map(|key| self.get(key)).unwrap_or(&self.name);
+        Origin { line: self.line, subject: subject.to_owned() }
+    }
+}
+
+fn element(start: &BytesStart<'_>, line: u32) -> Option<Element> {
+    let mut element = Element::new(start.name().as_ref(), line, &[]);
+    for attribute in start.attributes() {
+        let attribute = attribute.ok()?;
+        element.set(attribute.key.as_ref(), &quick_xml::escape::unescape(&attribute.value).ok()?);
+    }
+    Some(element)
+}
+
+/// The root element.
+pub(crate) fn parse(text: &str) -> Result<Element, Unreadable> {
+    let (mut reader, mut open, mut root) = (Reader::from_str(text), Vec::<Element>::new(), None);
+    let (mut line, mut counted) = (1, 0);
+    loop {
+        let position = (reader.buffer_position() as usize).clamp(counted, text.len());
+        line += text.as_bytes()[counted..position].iter().filter(|byte| **byte == b'\n').count() as u32;
+        counted = position;
+        let malformed = || Unreadable::new(line, "the XML is malformed or cut off here");
+        let closed = match reader.read_event().map_err(|_| malformed())? {
+            Event::Start(_) if open.len() == DEPTH_MAX => {
+                return Err(Unreadable::new(line, "the XML nests too deep"));
+            }
+            Event::Start(start) => {
+                open.push(element(&start, line).ok_or_else(malformed)?);
+                continue;
+            }
+            Event::Empty(start) => element(&start, line).ok_or_else(malformed)?,
+            Event::End(_) => open.pop().ok_or_else(malformed)?,
+            // An element that has lost its `<` would pass as text.
+            Event::Text(stray) if stray.contains("/>") => return Err(malformed()),
+            Event::Eof => return root.filter(|_| open.is_empty()).ok_or_else(malformed),
+            _ => continue,
+        };
+        match open.last_mut() {
+            Some(parent) => parent.children.push(closed),
+            None if root.is_none() => root = Some(closed),
+            None => return Err(Unreadable::new(closed.line, "a second document begins here")),
+        }
+    }
+}

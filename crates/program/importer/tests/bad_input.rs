@@ -1,0 +1,72 @@
+//! Passwords, encodings, and files that are cut off, deep or huge.
+
+use crate::{CIB, CRM, KEEPALIVED, imported};
+use importer::{decode, import};
+
+#[test]
+fn no_password_is_printed_wherever_a_file_is_cut() {
+    for sample in [CIB, CRM, KEEPALIVED] {
+        for (end, _) in sample.match_indices([' ', '\n', '2']) {
+            let printed = import(&sample[..end]).map(|it| format!("{}{:?}", it.file, it.findings));
+            assert!(!format!("{printed:?}").contains("hunter"), "{printed:?}");
+            assert!(sample != CIB || printed.is_err() || end == sample.len() - 1, "accepted {end} bytes");
+        }
+    }
+}
+
+#[test]
+fn passwords_inside_other_values_are_withheld() {
+    for value in [
+        "user=a,password=hunter2",
+        "postgres://a:hunter2@db/x",
+        "-u root -phunter2",
+        "--user a:hunter2",
+        "http://a/?token=hunter2",
+    ] {
+        let file =
+            imported(&format!("primitive a Dummy params options=\"{value}\" password_file=/etc/a")).file;
+        assert!(file.contains("options = \"CHANGE-ME\"") && file.contains("/etc/a"), "{file}");
+    }
+}
+
+#[test]
+fn encodings_and_line_ends_change_neither_the_file_nor_the_line_numbers() {
+    for sample in [CIB, CRM, KEEPALIVED] {
+        let (expected, windows) = (imported(sample), format!("\u{feff}{}", sample.replace('\n', "\r\n")));
+        for bytes in [
+            windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            sample.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            sample.chars().map(|char| u8::try_from(char).unwrap()).collect(),
+            sample.replace('\n', "\r").into_bytes(),
+            sample.replace("shop", "\x1b[33mshop\x1b(B\x1b[m\0").into_bytes(),
+            windows.into_bytes(),
+        ] {
+            let found = imported(&decode(&bytes));
+            assert_eq!((&found.file, &found.findings), (&expected.file, &expected.findings));
+        }
+    }
+}
+
+#[test]
+fn unreadable_files_are_refused_with_a_line() {
+    assert_eq!(import(&CIB.replace("</nodes>", "</node>")).unwrap_err().line, 12);
+    for text in [
+        "",
+        "totem {\n}",
+        "<html/>",
+        "vrrp_instance a {",
+        &"<cib>".repeat(100_000),
+        &"global_defs {\n".repeat(100_000),
+    ] {
+        assert!(import(text).unwrap_err().line > 0);
+    }
+}
+
+#[test]
+fn a_history_of_200_000_lines_is_read() {
+    let history = "<lrm_rsc_op operation='notify' call-id='1'/>\n".repeat(200_000);
+    assert_eq!(
+        imported(&CIB.replace("</lrm_resource>", &(history + "</lrm_resource>"))).file,
+        imported(CIB).file
+    );
+}

@@ -1,0 +1,100 @@
+//! `crm configure show` and keepalived.conf.
+
+use crate::{CRM, KEEPALIVED, assert_finding, assert_group, imported};
+use importer::Verdict;
+
+#[test]
+fn a_database_on_drbd_is_read_in_old_and_new_spelling() {
+    let import = imported(CRM);
+    assert_group(&import, "storage", &["primaries = 1", "max = 2", "type = 'ocf:linbit:drbd'"]);
+    assert_group(
+        &import,
+        "shop",
+        &["runs_with = ['storage:primary']", "start_after = ['storage:primary']", "stickiness = 300"],
+    );
+    assert_group(
+        &import,
+        "shop",
+        &["type = 'ocf:heartbeat:IPaddr2'", "depends_on = ['ip']", "restarts = '2 in 10m'"],
+    );
+    assert_group(
+        &import,
+        "shop",
+        &["node = { pingd = 'not set' }\nthen = 'never'", "node = { pingd = '<= 0' }\nthen = 'never'"],
+    );
+    assert_finding(&import, 19, Verdict::NoEquivalent, "agent=fence_ipmilan");
+    assert!(!import.file.contains("refused"), "{}", import.file);
+    let newer = CRM
+        .replace("ms storage", "clone storage")
+        .replace("master-max", "promotable=true promoted-max")
+        .replace("Master", "Promoted");
+    for spelling in [newer, CRM.replace("ms storage", "master storage")] {
+        assert_eq!(imported(&spelling).file, import.file);
+    }
+}
+
+#[test]
+fn a_statement_that_is_unknown_or_incomplete_is_reported() {
+    for statement in [
+        "wish w shop",
+        "colocation c inf:",
+        "colocation c inf: shop",
+        "order o Mandatory: shop",
+        "location l shop",
+        "location l shop rule 5:",
+    ] {
+        assert_finding(&imported(&format!("{CRM}{statement}\n")), 34, Verdict::NoEquivalent, "");
+    }
+}
+
+#[test]
+fn an_instance_of_keepalived_becomes_a_group_with_a_check_and_a_mail() {
+    let import = imported(KEEPALIVED);
+    assert_group(
+        &import,
+        "VI_1",
+        &["address = '10.0.0.100/24'\ninterface = 'eth0'", "address = '10.0.1.100/32'\ninterface = 'eth1'"],
+    );
+    assert_group(&import, "VI_1", &["failback = 'immediate'", "node = { haproxy = 'failed' }\nthen = -2"]);
+    assert_finding(&import, 18, Verdict::Differs, "scores");
+    assert_finding(&import, 30, Verdict::NoEquivalent, "balances no load");
+    let spec = import.spec.unwrap();
+    assert_eq!(spec.checks[0].command, ["/usr/bin/pgrep", "haproxy"]);
+    assert_eq!((spec.checks[0].interval_ms, spec.checks[0].fall, spec.notify.len()), (2_000, 3, 1));
+}
+
+#[test]
+fn a_sync_group_keeps_its_instances_together() {
+    let second = "vrrp_instance VI_2 {\nnopreempt\nvirtual_ipaddress {\nfd00::1\n}\n}\nvrrp_sync_group G {\ngroup {\nVI_1\nVI_2\n}\n}\n";
+    let import = imported(&format!("{KEEPALIVED}{second}"));
+    assert_group(
+        &import,
+        "G",
+        &["failback = 'never'", "address = '10.0.0.100/24'", "address = 'fd00::1/128'"],
+    );
+    assert_eq!(import.spec.unwrap().groups.len(), 1);
+}
+
+#[test]
+fn a_resource_that_could_not_start_does_not_start_after_the_import() {
+    let start = "node n1 attributes kernel=5.10 utilization cpu=1\nprimitive a Dummy utilization cpu=2\nprimitive b Dummy\n";
+    assert!(!imported(start).file.contains("never"));
+    for cause in [
+        "property placement-strategy=balanced",
+        "clone many b meta clone-min=2\norder o Mandatory: many a",
+        "primitive c Dummy meta target-role=Stopped\ngroup g b c\ncolocation o inf: a g",
+        "location l a rule -inf: kernel version:gt 5.9",
+    ] {
+        assert_group(&imported(&format!("{start}{cause}")), "a", &["then = 'never'"]);
+    }
+}
+
+#[test]
+fn a_cloned_address_is_kept_once_and_a_container_is_followed() {
+    let import = imported(
+        "primitive ip IPaddr2 params ip=10.0.0.9\nclone all ip\nprimitive a Dummy meta container=ip",
+    );
+    assert_group(&import, "all", &["ip = '10.0.0.9'"]);
+    assert_finding(&import, 2, Verdict::Differs, "cannot be cloned");
+    assert_group(&import, "a", &["runs_with = ['all']", "start_after = ['all']"]);
+}

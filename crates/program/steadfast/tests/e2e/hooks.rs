@@ -1,0 +1,114 @@
+//! Notifications, checks, and attributes that are set by command.
+
+// needs-packages: curl
+
+use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::failover::is_online_on;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
+
+const WEB: &str = r#"
+[cluster]
+name = "shop"
+[defaults.group]
+failback = "immediate"
+[[group]]
+name = "web"
+scores = { n1 = 101, n2 = 100 }
+[[group.resource]]
+name = "app"
+type = "dummy"
+"#;
+
+const RECIPIENTS: &str = r#"
+[[notify]]
+name = "stuck"
+command = ["/bin/sleep", "1000"]
+[[notify]]
+name = "pager"
+command = ["/bin/sh", "-c", "! mkdir /run/failed-once && echo $STEADFAST_EVENT:$STEADFAST_GROUP:$STEADFAST_NODE >> /run/paged"]
+[[notify]]
+name = "ops"
+mail = ["ops@example.org"]
+groups = ["web"]
+"#;
+
+fn content(node: Node<'_>, path: &str) -> String {
+    node.within(|| std::fs::read_to_string(path).unwrap_or_default())
+}
+
+#[test]
+fn a_failover_is_told_although_one_recipient_hangs_and_another_fails_at_first() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    for node in [n1, n2, n3] {
+        node.write_file("/usr/sbin/sendmail", "#!/bin/sh\n{ echo \"$*\"; cat; } >> /run/mails\n");
+        node.within(|| {
+            std::fs::set_permissions("/usr/sbin/sendmail", std::fs::Permissions::from_mode(0o755)).unwrap();
+        });
+    }
+    n1.apply(&format!("{WEB}{RECIPIENTS}")).ok();
+    is_online_on(n2, "web", "n1");
+    n1.host().kill().unwrap();
+    is_online_on(n2, "web", "n2");
+    eventually("the loss and the new owner are paged", || {
+        ["1135::n1", "20901:web:n2"].iter().all(|it| content(n2, "/run/paged").contains(it))
+    });
+    assert!(n2.tells(events::NotificationFailed::ENTRY).text.contains("tried again"));
+    eventually("the mail is sent", || content(n2, "/run/mails").contains(" web on n2\n"));
+    let mails = content(n2, "/run/mails");
+    assert!(mails.starts_with("-i -- ops@example.org\nTo: ops@example.org\nSubject: [shop] "), "{mails}");
+    assert!(!mails.contains("NODE_DOWN"), "only events about the group are wanted: {mails}");
+}
+
+#[test]
+fn the_test_of_a_web_hook_posts_json_and_reports_a_refusal_without_the_url() {
+    let cluster = formed!(1);
+    if !std::path::Path::new("/usr/bin/curl").exists() {
+        return lab::skip(test_name!(), "curl is not installed");
+    }
+    let n1 = cluster.node(1);
+    let listener = n1.within(|| std::net::TcpListener::bind("127.0.0.1:8080").unwrap());
+    let server = std::thread::spawn(move || {
+        ["200 OK", "503 Busy"].map(|status| {
+            let ((mut stream, _), mut request) = (listener.accept().unwrap(), Vec::new());
+            BufReader::new(&stream).read_until(b'}', &mut request).unwrap();
+            write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n").unwrap();
+            String::from_utf8(request).unwrap()
+        })
+    });
+    n1.apply("[cluster]\nname = 'shop'\n[[notify]]\nname = 'chat'\nevents = [1135]\nwebhook = 'http://127.0.0.1:8080/secret'").ok();
+    n1.ok("notify test chat");
+    let refused = n1.run("notify test chat").exited(1);
+    let printed = refused.stdout + &refused.stderr;
+    assert!(printed.contains("503") && !printed.contains("secret"), "{printed}");
+    n1.run("notify test nobody").refused(&["nobody"]);
+    let [request, _] = server.join().unwrap();
+    let (head, body) = request.split_once("\r\n\r\n").unwrap();
+    assert!(head.starts_with("POST /secret ") && head.contains("application/json"), "{head}");
+    let body: serde_json::Value = serde_json::from_str(body).unwrap();
+    assert_eq!([&body["cluster"], &body["node"]], ["shop", "n1"]);
+}
+
+#[test]
+fn checks_and_attributes_lower_a_node_and_fail_no_group() {
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    let rules = "[[group.rule]]\nnode = { uplink = 'failed' }\nthen = -10\n[[group.rule]]\nnode = { busy = 'yes' }\nthen = -50\n";
+    let check = "[[check]]\nname = 'uplink'\ncommand = ['/usr/bin/test', '!', '-s', '/run/broken']\ninterval = '1s'\n";
+    n1.apply(&format!("{WEB}{rules}{check}")).ok();
+    is_online_on(n1, "web", "n1");
+    for (node, state, owner) in [(n1, "broken", "n2"), (n2, "broken", "n1"), (n2, "", "n2"), (n1, "", "n1")] {
+        node.write_file("/run/broken", state);
+        is_online_on(n1, "web", owner);
+    }
+    n1.tells(events::NodeCheckRecovered::ENTRY);
+
+    n2.ok("attribute set busy no --node n2");
+    n2.ok("attribute set busy yes");
+    is_online_on(n1, "web", "n2");
+    assert!(n2.ok("attribute list").contains("yes"));
+    n1.ok("attribute unset busy");
+    is_online_on(n1, "web", "n1");
+    n1.run("attribute set busy yes --node n9").refused(&["n9"]);
+}
