@@ -159,7 +159,8 @@ fn agree(
         let why = "points past the end of the log";
         return Err(Name::Committed.bad(RecordFault::Contradiction(why.to_owned())));
     }
-    if last.map(|last| last.leader_id.term) > vote.map(|vote| vote.leader_id.term) {
+    // A founder writes its first entry, of term 0, before its first vote.
+    if last.map_or(0, |last| last.leader_id.term) > vote.map_or(0, |vote| vote.leader_id.term) {
         let why = "is older than the newest log entry";
         return Err(Name::Vote.bad(RecordFault::Contradiction(why.to_owned())));
     }

@@ -1,6 +1,6 @@
 //! Damaged, cut and foreign files: refused by name and left as they were, or read as what they were.
 
-use super::support::{NODE, RecordedNotices, formed, token, write};
+use super::support::{NODE, RecordedNotices, form, formed, start, token, write};
 use crate::engine::open::{Marker, tables};
 use crate::engine::record::{self, Name};
 use crate::engine::types::{CommittedLeaderId, LogId, Vote};
@@ -230,6 +230,7 @@ async fn records_that_contradict_each_other_are_refused_by_name() {
     );
     check(&|t| put_record(t, Name::Committed, &id(9_999)), "`committed` points past the end of the log");
     check(&|t| put_record(t, Name::Vote, &Vote::new(0, NODE)), "`vote` is older than the newest log entry");
+    check(&|t| drop(t.open_table(tables::SINGLE).unwrap().remove("vote").unwrap()), "`vote` is older");
     check(&|t| drop(t.open_table(tables::SINGLE).unwrap().remove("snapshot").unwrap()), "no snapshot holds");
     check(
         &|t| {
@@ -253,4 +254,23 @@ async fn records_that_contradict_each_other_are_refused_by_name() {
         },
         "`committed` points past the end of the log",
     );
+}
+
+#[tokio::test]
+async fn a_founder_that_ended_between_its_first_entry_and_its_first_vote_goes_on() {
+    let (folder, told) = (TempDir::new().unwrap(), Arc::new(RecordedNotices::default()));
+    let path = folder.path().join("cluster.db");
+    formed(&path, &told).await.shutdown().await;
+    let database = Database::open(&path).unwrap();
+    let transaction = database.begin_write().unwrap();
+    transaction.open_table(tables::LOG).unwrap().retain(|index, _| index == 0).unwrap();
+    transaction.open_table(tables::SINGLE).unwrap().retain(|name, _| name == "marker").unwrap();
+    transaction.commit().unwrap();
+    database.close().unwrap();
+
+    let engine = start(&path, &told).await;
+    assert!(engine.state().cluster.is_none());
+    engine.initialize().await.unwrap();
+    write(&engine, form()).await;
+    assert!(engine.state().cluster.is_some());
 }
