@@ -35,6 +35,7 @@ struct Group {
     /// `clone-max`, which may exceed the nodes.
     copies_max: Option<usize>,
     has_primaries: bool,
+    is_interleaved: bool,
     /// Failures after which Pacemaker bans it from a node.
     failures_max: i64,
     /// By the index of the node. In an opt-in cluster, a node without a score is not possible.

@@ -13,7 +13,7 @@ pub(crate) fn is_secret(name: &str, value: &str) -> bool {
     // `password=…`, `user:password@host`, and the options of database clients and curl.
     static VALUE: LazyLock<Regex> = LazyLock::new(|| {
         pattern(
-            r"(?i)(pass\w*|pwd|secret\w*|token|key|auth\w*|bearer)\W?[=: ]|[:/][^\s:/@]+@|\s-[paw] ?\S*[^\s\d]|(-u|--user) ?\S+[:%]",
+            r"(?i)(pass\w*|pwd|secret\w*|token|key|auth\w*|bearer)\W?[=: ]|[:/][^\s:/@]+@|\s-[paw] ?\S|(-u|--user) ?\S+[:%]",
         )
     });
     let name = name.to_lowercase();

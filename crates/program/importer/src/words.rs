@@ -1,4 +1,4 @@
-//! Splits lines into words as a shell does, and converts names and times.
+//! Splits lines into words as a shell does, converts names and times, and compiles constant patterns.
 
 /// The words of a line without their quotes. A word that begins with one of `comments` ends it. None if a quote is open.
 pub(crate) fn split(line: &str, comments: &str) -> Option<Vec<String>> {

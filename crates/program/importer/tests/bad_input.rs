@@ -20,6 +20,8 @@ fn passwords_inside_other_values_are_withheld() {
         "user=a,password=hunter2",
         "postgres://a:hunter2@db/x",
         "-u root -phunter2",
+        "-p123456",
+        "-a 123456",
         "--user a:hunter2",
         "http://a/?token=hunter2",
     ] {

@@ -98,3 +98,9 @@ fn a_cloned_address_is_kept_once_and_a_container_is_followed() {
     assert_finding(&import, 2, Verdict::Differs, "cannot be cloned");
     assert_group(&import, "a", &["runs_with = ['all']", "start_after = ['all']"]);
 }
+
+#[test]
+fn an_order_of_clones_that_disagree_on_interleave_differs() {
+    let text = "primitive a Dummy\nprimitive b Dummy\nclone c a\nclone d b meta interleave=true\norder o Mandatory: c d";
+    assert_finding(&imported(text), 5, Verdict::Differs, "`interleave`");
+}

@@ -285,6 +285,14 @@ impl<'c> Translation<'c> {
             self.report
                 .differs(origin, "a promotion cannot wait for another group; only the starts are ordered");
         }
+        let [earlier, later] = [first, then].map(|it| &self.groups[it.group]);
+        if earlier.clones.is_some()
+            && later.clones.is_some()
+            && earlier.is_interleaved != later.is_interleaved
+        {
+            self.report
+                .differs(origin, "`interleave` of the earlier clone counts here, not that of the later one");
+        }
         let target = self.target(first, is_of_primary(first) && key == "start_after");
         if key == "start_after" {
             self.forbid_if_stopped(then.group, first, origin);

@@ -110,6 +110,7 @@ impl<'c> Translation<'c> {
             clones: None,
             copies_max: None,
             has_primaries: false,
+            is_interleaved: false,
             failures_max: thresholds.min().unwrap_or(INFINITY),
             scores: BTreeMap::new(),
             near: BTreeMap::new(),
@@ -247,5 +248,6 @@ fn add_clones(group: &mut Group, meta: &Pairs<'_>, is_master: bool) {
             clones.set(key, true);
         }
     }
+    group.is_interleaved = meta.flag("interleave") == Some(true);
     group.clones = Some(clones);
 }
