@@ -171,7 +171,7 @@ catalogue! {
         /// who asked
         by: String,
     } => "{place} has no vote any more, says {by}."
-    cause: "`steadfast quorum clear` was run. Two nodes without a third vote both stop when either is lost.",
+    cause: "`steadfast quorum clear` was run. Of two nodes, one votes alone now. If that one is lost, the other stops too.",
     remedy: "To have a third vote again: `steadfast quorum set`, or a witness with `steadfast token create --witness`.";
 
     20213 ThirdVoteUnusable "THIRD_VOTE_UNUSABLE" Error {
