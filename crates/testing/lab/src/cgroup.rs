@@ -85,7 +85,15 @@ impl Cgroup {
         for entry in entries.flatten().filter(|entry| entry.path().is_dir()) {
             Self(entry.path()).remove()?;
         }
-        fs::remove_dir(&self.0).doing(|| format!("remove the control group {}", self.0.display()))
+        // Some kernels (6.18) no longer list a process that is dying, but call its group busy until its last thread is gone.
+        let removed =
+            wait_for(&format!("the last thread to leave {}", self.0.display()), KERNEL_PATIENCE, || {
+                match fs::remove_dir(&self.0) {
+                    Err(error) if error.kind() == ErrorKind::ResourceBusy => None,
+                    result => Some(result),
+                }
+            })?;
+        removed.doing(|| format!("remove the control group {}", self.0.display()))
     }
 
     fn write(&self, file: &str, text: &str) -> Result<(), LabError> {
