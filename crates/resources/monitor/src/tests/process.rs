@@ -1,5 +1,7 @@
 //! Real programs under a monitor: found again, ended whole, however they behave.
 
+// needs-packages: python3
+
 use super::client::{Client, PATIENCE, id, with_monitor_at};
 use crate::types::Registry;
 use ::process::{Cgroup, Identity, Mark};
@@ -399,4 +401,24 @@ fn a_flood_is_cut_while_it_runs() {
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running(), "and it runs on");
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
     });
+}
+
+#[test]
+fn a_stop_is_done_only_when_a_slowly_dying_child_has_closed_its_files() {
+    for fixture in Fixture::each("dying") {
+        let [lock, ready] = ["lock", "ready"].map(|name| fixture.folder.path().join(name));
+        // The first thread ends at once. The last one frees the memory, and only then closes the files.
+        let child = "import sys, threading, time; memory = b'x' * (256 << 20); \
+            [threading.Thread(target=time.sleep, args=[1000]).start() for _ in range(16)]; open(sys.argv[1], 'w')";
+        let text =
+            format!("(flock 9; exec python3 -c \"{child}\" {}) 9>{} & wait", ready.display(), lock.display());
+        fixture.monitor(async |mut daemon| {
+            let name = fixture.name.as_str();
+            daemon.open_with(name, "process", [script(&text)], NEVER).await;
+            assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
+            until("the child has its memory", || ready.exists()).await;
+            assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
+            assert!(std::fs::File::open(&lock).unwrap().try_lock().is_ok(), "{name}: it is still open");
+        });
+    }
 }

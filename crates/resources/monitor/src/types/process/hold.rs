@@ -58,6 +58,11 @@ impl Hold {
         }
     }
 
+    /// Whether the last thread has left. A cgroup stops listing a dying process before its threads have closed its files.
+    pub(super) fn is_empty(&self, main: Option<Identity>) -> bool {
+        self.made().map_or_else(|| self.members(main).is_empty(), |cgroup| cgroup.is_empty())
+    }
+
     /// Signals all in it, as they are at this moment.
     pub(super) fn signal(&self, main: Option<Identity>, signal: Signal) {
         match self.made() {
@@ -114,8 +119,8 @@ fn group(of: Identity) -> Vec<i32> {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
             // After the name: state, parent, group.
             let mut fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
-            let runs = !matches!(fields.next(), None | Some("Z" | "X"));
-            runs && fields.nth(1).and_then(|group| group.parse().ok()) == Some(of.pid)
+            fields.nth(2).and_then(|group| group.parse().ok()) == Some(of.pid)
+                && Identity::from_pid(*pid).is_some()
         })
         .collect()
 }

@@ -169,7 +169,7 @@ impl Program {
         } else {
             self.signal(Signal::TERM);
         }
-        while Instant::now() < until && !self.members().is_empty() {
+        while Instant::now() < until && !self.hold.is_empty(self.identity.read()) {
             sleep(LEFT_INTERVAL).await;
         }
         self.kill().await
@@ -259,16 +259,14 @@ impl Program {
             self.signal(Signal::KILL);
             let _ = tokio::time::timeout_at(until, watched.ended()).await;
         }
-        loop {
-            let left = self.members();
-            if left.is_empty() && self.watched().is_none() {
-                break;
-            }
+        while !self.hold.is_empty(self.identity.read()) || self.watched().is_some() {
             if Instant::now() >= until {
+                let left = self.members();
+                let left =
+                    if left.is_empty() { "its last threads".to_owned() } else { Pids(&left).to_string() };
                 let text = format!(
-                    "{} were killed and do not end, most likely in a system call that waits for a disk; \
-                     `cat /proc/PID/stack` tells for what",
-                    Pids(&left)
+                    "{left} were killed and do not end, most likely in a system call that waits for a disk; \
+                     `cat /proc/PID/stack` tells for what"
                 );
                 return Err(failed(text));
             }
