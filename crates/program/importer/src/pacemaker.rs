@@ -177,7 +177,7 @@ impl<'c> Translation<'c> {
 
     fn into_draft(mut self) -> Draft {
         implied::name_whole_chains(&mut self.groups);
-        implied::lower_yielding_groups(&mut self.groups);
+        implied::lower_yielding_groups(&mut self.groups, self.report);
         let is_opt_in = self.properties.flag("symmetric-cluster") == Some(false);
         implied::forbid_unrunnable_groups(&mut self.groups, &self.nodes, is_opt_in, self.report);
         let groups: Vec<Section> =

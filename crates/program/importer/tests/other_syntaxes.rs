@@ -104,3 +104,9 @@ fn an_order_of_clones_that_disagree_on_interleave_differs() {
     let text = "primitive a Dummy\nprimitive b Dummy\nclone c a\nclone d b meta interleave=true\norder o Mandatory: c d";
     assert_finding(&imported(text), 5, Verdict::Differs, "`interleave`");
 }
+
+#[test]
+fn a_priority_that_is_lowered_for_an_anti_colocation_is_reported() {
+    let text = "primitive a Dummy\nprimitive b Dummy\ncolocation apart -inf: b a";
+    assert_finding(&imported(text), 2, Verdict::Differs, "its priority is -1 instead of 0");
+}

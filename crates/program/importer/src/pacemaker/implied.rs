@@ -26,12 +26,20 @@ pub(super) fn name_whole_chains(groups: &mut [Group]) {
 }
 
 /// If one node is left for two resources that must be apart, Pacemaker gives it to the `with-rsc`. Here the priority decides.
-pub(super) fn lower_yielding_groups(groups: &mut [Group]) {
+pub(super) fn lower_yielding_groups(groups: &mut [Group], report: &mut Report) {
+    let priorities: Vec<i64> = groups.iter().map(|group| group.priority).collect();
     for index in std::iter::repeat_n(0..groups.len(), CHAIN_MAX).flatten() {
         let winners = groups[index].yields_to.iter().map(|other| &groups[*other]);
         let least =
             winners.filter(|other| !other.yields_to.contains(&index)).map(|other| other.priority - 1).min();
         groups[index].priority = groups[index].priority.min(least.unwrap_or(i64::MAX));
+    }
+    for (group, old) in groups.iter().zip(priorities).filter(|(group, old)| group.priority != *old) {
+        let why = "so that it yields to the groups of its `never_with`; it also yields to others if capacity is short";
+        report.differs(
+            &group.section.origin(),
+            format!("its priority is {} instead of {old}, {why}", group.priority),
+        );
     }
 }
 
