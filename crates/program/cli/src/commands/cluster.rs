@@ -6,7 +6,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::paint::clean;
 use api::client::{Client, ClientError};
-use api::{ProblemKind, RestartRequest};
+use api::{NodeProgram, ProblemKind, RestartRequest};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -51,6 +51,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         wait_for_return(&client, &program.node).await?;
         context.out.say(&format!("{} runs the installed program", clean(&program.node)));
     }
+    name_silent_nodes(&client, &programs, context).await?;
     if keep_protocol {
         context.out.say("the protocol stays as it is; to finish: steadfast cluster upgrade");
         return Ok(Exit::Done);
@@ -62,6 +63,23 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         context.out.say(&format!("{} (revision {})", upgraded.text, upgraded.revision));
     }
     Ok(Exit::Done)
+}
+
+/// Without this, "nothing to upgrade" would read as a statement about all nodes.
+async fn name_silent_nodes(
+    client: &Client,
+    programs: &[NodeProgram],
+    context: &mut Context<'_>,
+) -> Result<(), Failure> {
+    for node in client.status().await?.nodes {
+        if programs.iter().all(|program| program.node != node.name) {
+            let name = clean(&node.name);
+            context
+                .out
+                .say(&format!("{name} was not checked: it does not answer, or runs the first release"));
+        }
+    }
+    Ok(())
 }
 
 /// Asks for the restart until the cluster is at rest.

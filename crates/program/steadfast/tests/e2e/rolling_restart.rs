@@ -70,4 +70,8 @@ fn daemons_go_on_with_a_replaced_file_and_restart_only_while_they_can_be_spared(
     assert_eq!(replaced_programs(n1), 0);
     n1.until("all groups run", |status| status.groups.iter().all(|group| group.state == "online"));
     assert_eq!(referee.end().several(), [], "several answered for one address");
+
+    n3.stop();
+    let repeated = n1.run("cluster upgrade").exited(0).stderr;
+    assert!(repeated.contains("n3 was not checked") && !repeated.contains("n2"), "{repeated}");
 }
