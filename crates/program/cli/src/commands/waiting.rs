@@ -9,12 +9,14 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::offline::{Question, Start};
+use crate::render::groups::owners_with_roles;
 use crate::render::plan::plans as render;
 use api::client::Client;
 use api::{Changed, EventQuery, GroupShown, PlanInputsQuery};
+use model::desired::GroupSpec;
 use model::stored::EventRecord;
 use model::{GroupName, NodeName};
-use planner::{Action, View};
+use planner::{Action, GroupView, View};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -24,6 +26,9 @@ const LOOK: Duration = Duration::from_millis(50);
 
 /// So long nothing may happen before what is not as it should be is called failed.
 const STILL: Duration = Duration::from_secs(3);
+
+/// So long a copy that is asked to be primary may run without a promotion score. Agents set it in one of their first checks.
+const SCORE_WITHIN: Duration = Duration::from_secs(60);
 
 /// How a verb is carried out.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -93,9 +98,10 @@ pub(crate) async fn wait(
             if done(&groups) {
                 return Ok(Exit::Done);
             }
-            if !pending && moved.elapsed() > STILL && !roles_change(&client).await {
+            if !pending && moved.elapsed() > STILL && !roles_change(&client, &known, moved.elapsed()).await {
                 let failed = failed(&client, began.elapsed()).await;
-                return Err(stuck(&groups, &watched, changed, &failed));
+                return Err(stuck(&groups, &watched, changed, &failed)
+                    .because(format!("the request stays in force; to undo it: `{undo}`")));
             }
         } else if moved.elapsed() > STILL * 10 {
             return Err(Failure::new(format!("{}, but no node says whether it is done", changed.text))
@@ -105,16 +111,26 @@ pub(crate) async fn wait(
     }
 }
 
-/// Whether a copy is being promoted or demoted. That may take minutes, and changes nothing else that is shown.
-async fn roles_change(client: &Client) -> bool {
+/// Whether a copy is being promoted or demoted, or one of a watched group soon may be. That may take minutes, and changes
+/// nothing else that is shown.
+async fn roles_change(client: &Client, watched: &BTreeMap<String, String>, still_for: Duration) -> bool {
     let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return false };
+    let awaits_score = |(name, group): (&GroupName, &GroupView)| {
+        let asked = group.copies.iter().find(|copy| group.asked.as_ref() == Some(&copy.node));
+        watched.contains_key(name.as_str())
+            && inputs.spec.group(name).is_some_and(GroupSpec::has_primaries)
+            && asked.is_some_and(|copy| !copy.primary && copy.promotion < Some(0))
+    };
+    if still_for < SCORE_WITHIN && inputs.view.groups.iter().any(awaits_score) {
+        return true;
+    }
     let plan = planner::plan(&inputs.spec, &inputs.view);
     plan.steps.iter().any(|step| matches!(step.action, Action::Demote | Action::Promote))
 }
 
 /// One group, as it is now, in a line.
 fn line(group: &GroupShown) -> String {
-    let owner = group.owner.as_deref().map_or_else(String::new, |owner| format!(" on {owner}"));
+    let owner = owners_with_roles(group).map_or_else(String::new, |owner| format!(" on {owner}"));
     let parts: Vec<String> =
         group.resources.iter().map(|one| format!("{} {}", one.name, one.state)).collect();
     format!("{}: {}{owner} ({})", group.name, group.state, parts.join(", "))

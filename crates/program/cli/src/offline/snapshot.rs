@@ -87,6 +87,8 @@ struct Group {
     #[serde(default, deserialize_with = "owners")]
     owner: Vec<NodeName>,
     #[serde(default)]
+    primaries: Option<Vec<NodeName>>,
+    #[serde(default)]
     resources: Option<Vec<Resource>>,
 }
 
@@ -201,11 +203,12 @@ impl Snapshot {
                 resources.extend(of_file.iter().map(|one| (one.name.clone(), word)));
             }
         }
-        // A status names no roles: of a group with primaries, the first owner is the primary.
+        // A status of the first release names no roles: there the first owner is the primary.
         let has_primary = spec.group(name).is_some_and(GroupSpec::has_primaries)
             && resources.values().all(|state| state.serves());
         let copies = group.owner.iter().enumerate().map(|(place, owner)| {
-            let primary = has_primary && place == 0;
+            let primary =
+                has_primary && group.primaries.as_ref().map_or(place == 0, |all| all.contains(owner));
             CopyView {
                 node: owner.clone(),
                 owned: true,

@@ -329,6 +329,10 @@ fn a_status_with_clones_and_a_witness_is_read() {
     let roles: Vec<_> = copies.iter().map(|copy| (copy.node.as_str(), copy.primary)).collect();
     assert_eq!(roles, [("n2", true), ("n1", false)]);
     assert_eq!(question.view.witness["1"].to_string(), "10.0.0.9");
+
+    fixture.write("clones.json", &status.replace("\"owner\"", "\"primaries\":[],\"owner\""));
+    let question = fixture.ask("plan --file pg.toml --state clones.json").unwrap();
+    assert!(question.view.groups.values().flat_map(|group| &group.copies).all(|copy| !copy.primary));
 }
 
 #[test]

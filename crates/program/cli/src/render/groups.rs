@@ -13,7 +13,7 @@ pub(crate) fn list(groups: &[GroupShown], width: Option<u16>) -> String {
     }
     let row = |group: &GroupShown| {
         let resources = group.resources.len().to_string();
-        let owner = or_dash(group.owner.as_deref());
+        let owner = or_dash(owners_with_roles(group).as_deref());
         vec![clean(&group.name), state(&group.state), owner, resources, clean(&group.reason)]
     };
     table(&["GROUP", "STATE", "OWNER", "RESOURCES", "REASON"], groups.iter().map(row).collect(), width)
@@ -24,7 +24,7 @@ pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
     let mut lines = vec![
         ("group", clean(&group.name)),
         ("state", state(&group.state)),
-        ("owner", or_dash(group.owner.as_deref())),
+        ("owner", or_dash(owners_with_roles(group).as_deref())),
         ("generation", group.generation.to_string()),
         ("reason", clean(&group.reason)),
     ];
@@ -85,10 +85,28 @@ pub(crate) fn resource(placed: &Placed<'_>, width: Option<u16>) -> String {
     facts(&lines, width)
 }
 
+/// `n1`, or of a clone with roles `n2 (primary), n1`.
+pub(crate) fn owners_with_roles(group: &GroupShown) -> Option<String> {
+    let with_role = |node: &str| match group.primaries.iter().flatten().any(|primary| primary == node) {
+        true => format!("{node} (primary)"),
+        false => node.to_owned(),
+    };
+    Some(group.owner.as_ref()?.split(", ").map(with_role).collect::<Vec<_>>().join(", "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::render::samples;
+
+    #[test]
+    fn primaries_are_marked_among_the_owners() {
+        let mut group = samples::three_nodes().groups.remove(0);
+        (group.owner, group.primaries) = (Some("n10, n1".to_owned()), Some(Vec::new()));
+        assert_eq!(owners_with_roles(&group).unwrap(), "n10, n1");
+        group.primaries = Some(vec!["n10".to_owned()]);
+        assert!(list(&[group], None).contains("n10 (primary), n1 "));
+    }
 
     #[test]
     fn how_long_a_takeover_waits_keeps_its_steps_on_a_narrow_terminal() {

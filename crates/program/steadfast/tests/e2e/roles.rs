@@ -141,3 +141,21 @@ fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_
         primary == [next.clone()] && replicas.len() == 2
     });
 }
+
+#[test]
+fn a_move_of_the_primary_waits_for_a_promotion_score_that_comes_late() {
+    let cluster = hosts!(2);
+    let [n1, n2] = cluster.all();
+    cluster.nodes().for_each(with_agent);
+    // The score comes with the sixth check, long after everything else has come to rest.
+    let late = AGENT
+        .replace("; rate \"$(hostname | tr -dc 0-9)\"", "")
+        .replace("|| exit 7", "|| exit 7; echo >>/run/checks; [ $(wc -l </run/checks) -lt 6 ] || rate 1");
+    n2.write_file("/usr/lib/ocf/resource.d/e2e/Stateful", late);
+    cluster.form(1..=2);
+    let file = FILE.replace("primaries = 1", "primaries = 1\nmax = 1");
+    n1.apply(&file.replace("exclusive =", "looks_alive = '1s'\nexclusive =")).ok();
+    eventually("n1 is primary", || address_on(n1).as_deref() == Some("n1"));
+    n1.ok("group move db --to n2");
+    assert_eq!(roles(&[n1, n2]).0, ["n2"]);
+}
