@@ -98,6 +98,8 @@ pub(crate) enum FigureGroup {
     Guard,
     /// When Pacemaker notices that a library on a standby got older, where it is installed
     PacemakerComponents,
+    /// The outage of a switch from Pacemaker and from keepalived, and of the way back, where both are installed
+    Switch,
 }
 
 impl FigureGroup {
@@ -118,6 +120,7 @@ impl FigureGroup {
             Self::Status => "The command line",
             Self::Resources => "A resource monitor",
             Self::Planner => "The planner, nodes x resources",
+            Self::Switch => "Switching from another cluster, and back",
             Self::Guard => "The guard of package managers",
             Self::NodeLost => "A lost node",
             Self::Services => "A lost web server",
@@ -147,7 +150,7 @@ impl FigureGroup {
 
     /// Whether it is measured on whole hosts.
     pub(crate) fn needs_hosts(self) -> bool {
-        self.is_noticed_by_clients() || matches!(self, Self::PacemakerComponents | Self::Guard)
+        self.is_noticed_by_clients() || matches!(self, Self::PacemakerComponents | Self::Guard | Self::Switch)
     }
 
     /// Whether it is what clients notice, asked for from a host beside the members.

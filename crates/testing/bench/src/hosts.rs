@@ -75,6 +75,14 @@ impl Hosts {
         third: Third,
         members: usize,
     ) -> Result<Self, Problem> {
+        let hosts = Self::form_empty(binary, third, members).await?;
+        hosts.run(0, &["apply", "--file", "-"], file)?;
+        hosts.calm().await?;
+        Ok(hosts)
+    }
+
+    /// A cluster without groups.
+    pub(crate) async fn form_empty(binary: &Path, third: Third, members: usize) -> Result<Self, Problem> {
         let hosts = Self { lab: Lab::new(members + 1)?, binary: binary.to_owned(), third, members };
         let programs = if third == Third::Directory { members - 1 } else { members };
         for index in 0..programs {
@@ -95,8 +103,6 @@ impl Hosts {
             hosts.run(0, &["quorum", "set", "dir:/srv/shared"], "")?;
         }
         hosts.until("three members", |all| together(all).then_some(())).await?;
-        hosts.run(0, &["apply", "--file", "-"], file)?;
-        hosts.calm().await?;
         Ok(hosts)
     }
 

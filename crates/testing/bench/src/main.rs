@@ -32,6 +32,7 @@ use args::{Args, FigureGroup};
 use clap::Parser as _;
 use figures::failover::{
     self, cold, daemon as back, failed, fenced, lost, moved, owners, repaired, services, stall, stored,
+    switch,
 };
 use figures::{
     busy, commit, components, console, guard, idle, import, leader_loss, many_groups, pacemaker, planner,
@@ -113,6 +114,7 @@ fn lacking(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String> {
     let no_hosts = no_hosts.filter(|_| wanted.needs_hosts()).cloned();
     let no_peer = || match wanted {
         FigureGroup::PacemakerComponents => pacemaker::missing(),
+        FigureGroup::Switch => switch::missing(),
         FigureGroup::Verify => components::verify_missing(),
         _ => None,
     };
@@ -160,6 +162,7 @@ async fn together(wanted: FigureGroup, place: &cluster::Place) -> Result<Vec<Fig
         FigureGroup::Noise => components::noise(place).await,
         FigureGroup::Closure => components::closure(place),
         FigureGroup::Verify => components::verify(place),
+        FigureGroup::Switch => switch::measure(place).await,
         FigureGroup::Guard => guard::measure(place),
         FigureGroup::PacemakerComponents => pacemaker::measure(place),
     }

@@ -9,6 +9,7 @@
 //! * `owners`: cut off, or frozen and woken.
 //! * `moved`, `failed`, `daemon`, `stall`, `repaired`: nothing is lost.
 //! * `cold`: everything was off.
+//! * `switch`: from Pacemaker or keepalived, and back.
 
 pub(crate) mod cold;
 pub(crate) mod daemon;
@@ -21,6 +22,7 @@ pub(crate) mod repaired;
 pub(crate) mod services;
 pub(crate) mod stall;
 pub(crate) mod stored;
+pub(crate) mod switch;
 
 use crate::hosts::Hosts;
 use crate::problem::Problem;

@@ -10,7 +10,7 @@
 //! written into a file of the data folder. docs/compare-components.md has a run of it, with the reasons.
 
 mod answers;
-mod peer;
+pub(super) mod peer;
 mod vendor;
 
 use crate::cluster::Place;

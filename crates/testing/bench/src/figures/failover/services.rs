@@ -31,7 +31,7 @@ const SERVICES: [(&str, &str); 3] = [
 ];
 
 /// Furnishes a host.
-const PREPARE: &str = "mkdir -p /srv/www && echo here >/srv/www/index.html && chmod -R a+rX /srv && printf '%s' \
+pub(super) const PREPARE: &str = "mkdir -p /srv/www && echo here >/srv/www/index.html && chmod -R a+rX /srv && printf '%s' \
     'pid /run/nginx.pid; error_log /dev/null; events { } http { access_log off; server { listen 80; root /srv/www; } }' \
     >/srv/nginx.conf";
 
@@ -71,8 +71,7 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
     let leader = hosts.calm().await?;
     let victim = (leader + 1 + round % 2) % MEMBERS;
     hosts.place(victim).await?;
-    let client = hosts.host(MEMBERS).command("bash").args(["-c", ASK, &ADDRESS.to_string()]);
-    let client = client.stdout(Stdio::piped()).spawn()?;
+    let client = start_client(hosts)?;
     tokio::time::sleep(Duration::from_millis(500)).await;
     hosts.lab().isolate(hosts.host(victim))?;
     hosts.host(victim).kill()?;
@@ -87,8 +86,14 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, Problem> {
     outage
 }
 
+/// Asks for the page from the client's host, until [`longest_silence`] ends it.
+pub(super) fn start_client(hosts: &Hosts) -> Result<Child, Problem> {
+    let client = hosts.host(MEMBERS).command("bash").args(["-c", ASK, &ADDRESS.to_string()]);
+    Ok(client.stdout(Stdio::piped()).spawn()?)
+}
+
 /// The longest time between two answers.
-fn longest_silence(mut client: Child) -> Result<Duration, Problem> {
+pub(super) fn longest_silence(mut client: Child) -> Result<Duration, Problem> {
     let doing = || "ask for the page".to_owned();
     client.kill().doing(doing)?;
     let printed = client.wait_with_output().doing(doing)?.stdout;

@@ -79,12 +79,9 @@ impl Peer {
         let peer = Self { lab: Lab::new(members)? };
         for host in peer.hosts() {
             vendor::install(host)?;
-            let text = corosync_conf(peer.hosts());
-            host.within(|| fs::write(COROSYNC_CONF, text))?
-                .doing(|| format!("write {COROSYNC_CONF} on {}", host.name()))?;
-            peer.start(host)?;
+            start_daemons(host, peer.hosts())?;
         }
-        peer.all_online()?;
+        wait_until_online(peer.hosts())?;
         for (section, text) in CIB {
             let update = ["--modify", "--allow-create", "--scope", section, "--xml-text", text];
             run(peer.host(0), "cibadmin", &update)?;
@@ -115,11 +112,11 @@ impl Peer {
     pub(super) fn restore(&self) -> Result<(), Problem> {
         self.lab.heal()?;
         self.host(0).start()?;
-        self.start(self.host(0))?;
+        start_daemons(self.host(0), self.hosts())?;
         for host in self.hosts() {
             vendor::overwrite(host, 4)?;
         }
-        self.all_online()?;
+        wait_until_online(self.hosts())?;
         run(self.host(0), "crm_resource", &["--cleanup", "--resource", "service"])?;
         self.settled(self.host(0))?;
         self.first_has_it()
@@ -129,26 +126,6 @@ impl Peer {
     pub(super) fn settled(&self, asked: &Host) -> Result<(), Problem> {
         let patience = PATIENCE.as_secs().to_string();
         run(asked, "crm_resource", &["--wait", "--timeout", &patience]).map(drop)
-    }
-
-    fn start(&self, host: &Host) -> Result<(), Problem> {
-        for program in DAEMONS {
-            host.command(program).arg("-f").start_daemon(program)?;
-        }
-        Ok(())
-    }
-
-    /// Looks until every member is online in the eyes of the last.
-    fn all_online(&self) -> Result<(), Problem> {
-        let last = &self.hosts()[self.hosts().len() - 1];
-        let names: Vec<_> = self.hosts().iter().map(Host::name).collect();
-        until("every member online", || {
-            // It fails as long as Pacemaker starts.
-            let said = last.command("crm_mon").args(["--one-shot", "--output-as=xml"]).output()?;
-            let text = String::from_utf8_lossy(&said.stdout).into_owned();
-            let all = names.iter().all(|name| is_online(&text, name));
-            Ok(if all { Ok(()) } else { Err(format!("{text}{}", String::from_utf8_lossy(&said.stderr))) })
-        })
     }
 
     /// Looks until the service runs on the first, and nowhere else.
@@ -162,8 +139,32 @@ impl Peer {
     }
 }
 
+/// Starts both daemons on one of the members.
+pub(crate) fn start_daemons(host: &Host, members: &[Host]) -> Result<(), Problem> {
+    let text = corosync_conf(members);
+    host.within(|| fs::write(COROSYNC_CONF, text))?
+        .doing(|| format!("write {COROSYNC_CONF} on {}", host.name()))?;
+    for program in DAEMONS {
+        host.command(program).arg("-f").start_daemon(program)?;
+    }
+    Ok(())
+}
+
+/// Looks until every member is online in the eyes of the last.
+pub(crate) fn wait_until_online(members: &[Host]) -> Result<(), Problem> {
+    let last = &members[members.len() - 1];
+    let names: Vec<_> = members.iter().map(Host::name).collect();
+    until("every member online", || {
+        // It fails as long as Pacemaker starts.
+        let said = last.command("crm_mon").args(["--one-shot", "--output-as=xml"]).output()?;
+        let text = String::from_utf8_lossy(&said.stdout).into_owned();
+        let all = names.iter().all(|name| is_online(&text, name));
+        Ok(if all { Ok(()) } else { Err(format!("{text}{}", String::from_utf8_lossy(&said.stderr))) })
+    })
+}
+
 /// Runs a program on a host; what it wrote, if it did well.
-pub(super) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<String, Problem> {
+pub(crate) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<String, Problem> {
     let output = host.command(program).args(arguments).output()?;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() {
@@ -174,7 +175,7 @@ pub(super) fn run(host: &Host, program: &str, arguments: &[&str]) -> Result<Stri
 }
 
 /// Looks until all is well; a look that says otherwise says what it saw.
-pub(super) fn until(
+pub(crate) fn until(
     what: &str,
     mut look: impl FnMut() -> Result<Result<(), String>, Problem>,
 ) -> Result<(), Problem> {
