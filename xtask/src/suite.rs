@@ -38,6 +38,10 @@ pub(crate) fn run(args: &[&str]) -> Result<(), Failure> {
         all.push("--workspace");
     }
     all.extend(args);
+    let is_small = std::thread::available_parallelism().is_ok_and(|count| count.get() == 2);
+    if is_small && args.is_empty() && all.contains(&"nextest") {
+        all.extend(["--profile", "two-processors"]);
+    }
     let object_store = args.is_empty().then(object_store).flatten();
     let mut variables = vec![(SKIPPED_LOG, skipped.as_os_str())];
     variables.extend(object_store.as_ref().map(|program| (S3_SERVER, program.as_os_str())));

@@ -73,7 +73,9 @@ macro_rules! opaque {
 
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+                // Each stored state has hundreds of ids, and `write!` for each byte is slow.
+                let digits = self.0.map(|byte| [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
+                f.write_str(str::from_utf8(digits.as_flattened()).map_err(|_| fmt::Error)?)
             }
         }
 

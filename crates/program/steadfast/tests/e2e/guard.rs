@@ -37,7 +37,8 @@ fn guarded(test: &str) -> Option<(Cluster, Shelf)> {
     }
     validated(&cluster, &shelf);
     for node in cluster.all::<3>() {
-        sh(node, "dpkg -i steadfast.deb");
+        // An index of all man pages would take seconds on each host.
+        sh(node, "rm -f /var/lib/man-db/auto-update; dpkg -i steadfast.deb");
         eventually("the guard to know the baseline", || {
             node.run("guard status").stdout.contains("baseline 1")
         });
