@@ -73,7 +73,7 @@ pub(crate) async fn begin(
                 Err(error) => format!("{error}, and was killed"),
             };
             end(&mut spawned.child).await;
-            return Err(StartError::Ended { how, said: spawned.printed.end() });
+            return Err(StartError::Ended { how, said: spawned.printed.last_lines().await });
         }
     };
     if hello.common(&Hello::ours("")).is_none() {
@@ -84,7 +84,7 @@ pub(crate) async fn begin(
     let (child, printed) = (spawned.child, spawned.printed);
     tokio::spawn(async move {
         let how = live(child, reader, &inner).await;
-        inner.end(how, printed.end());
+        inner.end(how, printed.last_lines().await);
     });
     Ok(())
 }

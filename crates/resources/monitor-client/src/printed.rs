@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// Longer lines are cut.
@@ -17,22 +18,38 @@ const KEPT_LINES: usize = 10;
 const LINES_MAX: u32 = 100;
 const PER: Duration = Duration::from_secs(10);
 
-/// The end of what was printed; shared with the task that reads it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Printed(Arc<Mutex<VecDeque<String>>>);
+/// How long the end of the output is waited for after the end of the process. A child of it may keep the pipe open.
+const DRAIN_MAX: Duration = Duration::from_millis(100);
+
+/// A monitor's output, and the task that reads it.
+#[derive(Debug)]
+pub(crate) struct Printed {
+    kept: KeptLines,
+    reader: Option<JoinHandle<()>>,
+}
 
 impl Printed {
     /// Reads to the end, in the background.
     pub(crate) fn read(what: &str, from: Option<impl AsyncRead + Unpin + Send + 'static>) -> Self {
-        let printed = Self::default();
-        if let Some(from) = from {
-            tokio::spawn(printed.clone().lines(what.to_owned(), from));
-        }
-        printed
+        let kept = KeptLines::default();
+        let reader = from.map(|from| tokio::spawn(kept.clone().lines(what.to_owned(), from)));
+        Self { kept, reader }
     }
 
-    /// The last lines.
-    pub(crate) fn end(&self) -> String {
+    /// The last lines of a process that has ended. The very last one mostly says why, and may still be in the pipe.
+    pub(crate) async fn last_lines(self) -> String {
+        if let Some(reader) = self.reader {
+            let _ = tokio::time::timeout(DRAIN_MAX, reader).await;
+        }
+        self.kept.joined()
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+struct KeptLines(Arc<Mutex<VecDeque<String>>>);
+
+impl KeptLines {
+    fn joined(&self) -> String {
         let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         lines.iter().map(String::as_str).collect::<Vec<_>>().join(" | ")
     }
@@ -94,6 +111,13 @@ impl Log {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn a_line_that_is_still_in_the_pipe_is_read_also_if_the_pipe_stays_open() {
+        let (mut open, from) = tokio::io::duplex(64);
+        tokio::io::AsyncWriteExt::write_all(&mut open, b"why it ended\n").await.unwrap();
+        assert_eq!(Printed::read("a test", Some(from)).last_lines().await, "why it ended");
+    }
+
     #[test]
     fn the_last_lines_are_kept_and_long_ones_are_cut() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -101,9 +125,9 @@ mod tests {
             (0..1000).flat_map(|number| format!("line {number}\n").into_bytes()).collect();
         text.extend(vec![b'x'; 1 << 20]);
         text.extend(b"\n\xff no newline");
-        let printed = Printed::default();
+        let printed = KeptLines::default();
         runtime.block_on(printed.clone().lines("a test".to_owned(), &text[..]));
-        let end = printed.end();
+        let end = printed.joined();
         assert!(end.starts_with("line 992 | ") && end.ends_with("x | \u{fffd} no newline"), "{end}");
         assert!(end.len() < 2 * LINE_BYTES_MAX);
     }
