@@ -119,8 +119,8 @@ fn ask(request: usize) {
     let Ok(socket) = std::net::UdpSocket::bind("127.0.0.1:0") else { return };
     // SAFETY: the structure is plain numbers, for which zero is a value.
     let mut interface: libc::ifreq = unsafe { std::mem::zeroed() };
-    interface.ifr_name[0] = libc::c_char::from(b'l'.cast_signed());
-    interface.ifr_name[1] = libc::c_char::from(b'o'.cast_signed());
+    interface.ifr_name[0] = libc::c_char::from_ne_bytes(*b"l");
+    interface.ifr_name[1] = libc::c_char::from_ne_bytes(*b"o");
     interface.ifr_ifru.ifru_data = request as *mut libc::c_char;
     // SAFETY: the interface's name is ended by zeros, and the request lies in two pages that stay mapped.
     unsafe { libc::ioctl(socket.as_raw_fd(), ETHTOOL, &raw mut interface) };
