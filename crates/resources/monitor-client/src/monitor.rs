@@ -166,7 +166,7 @@ impl Monitor {
         };
         let cancelled = Cancelled(&self.0, call);
         // Rounded up: no time at all would be something else.
-        let deadline_ms = u64::try_from(deadline.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
+        let deadline_ms = u64::try_from(deadline.as_micros().div_ceil(1000).max(1)).unwrap_or(u64::MAX);
         self.0.say(ToMonitor::Call { call, id: id.clone(), verb, deadline_ms, arguments });
         let outcome = match timeout_at(until, answer).await {
             Ok(Ok(outcome)) => outcome,
