@@ -101,7 +101,7 @@ pub(crate) async fn wait(
             if !pending && moved.elapsed() > STILL && !roles_change(&client, &known, moved.elapsed()).await {
                 let failed = failed(&client, began.elapsed()).await;
                 return Err(stuck(&groups, &watched, changed, &failed)
-                    .because(format!("the request stays in force; to undo it: `{undo}`")));
+                    .because(format!("the request may still apply; to undo it: `{undo}`")));
             }
         } else if moved.elapsed() > STILL * 10 {
             return Err(Failure::new(format!("{}, but no node says whether it is done", changed.text))
