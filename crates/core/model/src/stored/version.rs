@@ -66,12 +66,13 @@ impl<T: DeserializeOwned> Versioned<T> {
 
 /// The protocol versions this software speaks with its peers, and stores.
 ///
-/// Version N of the software speaks N and N−1, so that a cluster can be upgraded node by node. Which of them is in
-/// force, [`ClusterState::version`](super::ClusterState::version) says.
+/// Each release also speaks the protocols of earlier releases, so that a cluster can be upgraded node by node.
+/// [`ClusterState::version`](super::ClusterState::version) returns the one in force.
 ///
-/// * 1: the first release.
-/// * 2: everything that came after it.
-pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 2 };
+/// * 1: commit `8ddd5df4a6c5`.
+/// * 2: commit `00fff8506c49`.
+/// * 3: this release.
+pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 3 };
 
 /// A range of protocol versions, both ends included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
