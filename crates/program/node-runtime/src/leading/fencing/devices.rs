@@ -45,6 +45,14 @@ impl Fences {
         state.has_fence(id) && !self.known().failed.contains(&id)
     }
 
+    /// Whether a node has at least one device that is not known to be unusable, distrusted or failing.
+    pub fn is_usable(&self, state: &ClusterState, id: NodeId) -> bool {
+        let Some(record) = state.nodes.get(&id) else { return false };
+        let known = self.known();
+        let is_usable = |path| !known.unusable.contains_key(path) && !known.misplaced.contains(path);
+        !known.failed.contains(&id) && state.spec.fence(&record.name).iter().any(is_usable)
+    }
+
     /// The devices that cannot be relied on: each with its node and the reason.
     pub fn unusable(&self) -> Vec<(NodeName, String)> {
         self.known().unusable.values().cloned().collect()
