@@ -8,13 +8,16 @@ use resource_api::message::Place;
 use resource_api::{Failure, FromMonitor, Kind, Outcome, Role, ToMonitor, Verb, Verdict};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::PathBuf;
 
-const ROOT: &str = "/usr/lib/ocf";
+/// The installed agents, or those of another release that is unpacked at `STEADFAST_OCF_ROOT`.
+fn root() -> PathBuf {
+    std::env::var_os("STEADFAST_OCF_ROOT").map_or_else(|| "/usr/lib/ocf".into(), PathBuf::from)
+}
 
 /// Whether the agents are here; otherwise the test is skipped by name.
 pub(super) fn installed(test: &str) -> bool {
-    let installed = Path::new(ROOT).join("resource.d/heartbeat/Dummy").exists() && tools().exists();
+    let installed = root().join("resource.d/heartbeat/Dummy").exists() && tools().exists();
     if !installed {
         lab::skip(test, "no resource-agents here, or no example program beside the tests");
     }
@@ -27,7 +30,7 @@ fn all_that_debian_ships_are_listed_and_their_metadata_parses() {
         return;
     }
     let state = tempfile::tempdir().unwrap();
-    with_monitor(registry(Path::new(ROOT), state.path()), async |mut daemon| {
+    with_monitor(registry(&root(), state.path()), async |mut daemon| {
         daemon.say(&ToMonitor::List).await;
         let types = daemon
             .hear(|said| match said {
@@ -65,7 +68,7 @@ fn what_is_said_of_well_known_agents_is_what_they_say() {
         return;
     }
     let state = tempfile::tempdir().unwrap();
-    with_monitor(registry(Path::new(ROOT), state.path()), async |mut daemon| {
+    with_monitor(registry(&root(), state.path()), async |mut daemon| {
         let it = describe(&mut daemon, "ocf:heartbeat:IPaddr2").await.unwrap();
         let find = |name: &str| it.parameters.iter().find(|parameter| parameter.name == name).unwrap();
         assert!(find("ip").required && find("ip").unique && find("cidr_netmask").kind == Kind::Text);
@@ -91,7 +94,7 @@ fn dummy_lives_its_life() {
     let state = tempfile::tempdir().unwrap();
     // As on a machine that has just started: the folder that agents need is not there.
     let rsctmp = state.path().join("resource-agents");
-    with_monitor(registry(Path::new(ROOT), &rsctmp), async |mut daemon| {
+    with_monitor(registry(&root(), &rsctmp), async |mut daemon| {
         open(&mut daemon, "dummy", "ocf:heartbeat:Dummy", &[]).await;
         assert_eq!(daemon.call("dummy", Verb::Probe).await.verdict, Verdict::NotRunning);
         assert_eq!(daemon.call("dummy", Verb::Validate).await.verdict, Verdict::Done);
@@ -117,7 +120,7 @@ fn stateful_is_promoted_and_demoted_and_rates_itself() {
         return;
     }
     let state = tempfile::tempdir().unwrap();
-    with_monitor(registry(Path::new(ROOT), state.path()), async |mut daemon| {
+    with_monitor(registry(&root(), state.path()), async |mut daemon| {
         let running = |role| Verdict::Running { role };
         open(&mut daemon, "stateful", "ocf:heartbeat:Stateful", &[]).await;
         assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, Verdict::NotRunning);
@@ -143,7 +146,7 @@ fn delay_is_as_slow_as_it_is_told_and_ended_at_its_deadline() {
         return;
     }
     let state = tempfile::tempdir().unwrap();
-    with_monitor(registry(Path::new(ROOT), state.path()), async |mut daemon| {
+    with_monitor(registry(&root(), state.path()), async |mut daemon| {
         let slow = [("startdelay", "1"), ("stopdelay", "0"), ("mondelay", "0")];
         open(&mut daemon, "delay", "ocf:heartbeat:Delay", &slow).await;
         assert_eq!(daemon.call("delay", Verb::Online).await.verdict, Verdict::Done);

@@ -81,7 +81,13 @@ impl Asking<'_> {
     fn command(&mut self, command: Command) -> Said {
         let here = self.here.to_owned();
         match command {
-            Command::Score { node, what } => self.score(node.unwrap_or(here), what),
+            Command::Score { resource, node, what } => {
+                if let Some(resource) = resource {
+                    // Pacemaker ignores the instance number of a clone (`NAME:1`).
+                    self.own(resource.split_once(':').map_or(&resource, |(name, _)| name))?;
+                }
+                self.score(node.unwrap_or(here), what)
+            }
             Command::Ban { resource, node, on } => {
                 let id = self.own(&resource)?;
                 Ok((String::new(), self.note(Note::Ban { id, node: node.unwrap_or(here), on })?))
@@ -317,6 +323,14 @@ mod tests {
             (OK, None) => None,
             other => panic!("{line}: {other:?}"),
         }
+    }
+
+    #[test]
+    fn an_agent_can_name_its_own_resource_for_a_score_and_no_other() {
+        let mut known = cluster_facts();
+        assert!(tells(&mut known, "crm_attribute -p g.db -v 100").is_some());
+        assert_eq!(says(&mut known, "crm_attribute -p g.other -v 5").0, REFUSED);
+        assert_eq!(says(&mut known, "crm_attribute -p g.db:0 -G -q"), (OK, "100\n".to_owned()));
     }
 
     #[test]

@@ -5,8 +5,8 @@
 /// What a tool is to do.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Command {
-    /// To the resource's rating of itself as a future primary.
-    Score { node: Option<String>, what: AttributeAction },
+    /// An action on the promotion score of a resource; without a name, of the calling agent's resource.
+    Score { resource: Option<String>, node: Option<String>, what: AttributeAction },
     /// To an attribute.
     Attribute { whose: Whose, name: String, what: AttributeAction },
     /// What is an attribute on each node?
@@ -82,7 +82,8 @@ enum Does {
     Node,
     /// Which part of a cluster's configuration it is about.
     Type,
-    /// A score; a resource may be named right behind it.
+    /// A promotion score. Its argument, the resource, is optional: it is attached, or the next word unless that
+    /// starts with `-`. No other supported option has an optional argument.
     Promotion,
     /// About which we care not; with a value.
     WithValue,
@@ -154,7 +155,7 @@ const CRM_ATTRIBUTE: Options = &[
     ('l', "lifetime", Does::Lifetime),
     ('s', "set-name", Does::WithValue),
     ('i', "id", Does::WithValue),
-    ('r', "resource", Does::WithValue),
+    ('r', "resource", Does::Resource),
     ('z', "utilization", Does::Alone),
     ('V', "verbose", Does::Alone),
     ('!', "inhibit-policy-engine", Does::Alone),
@@ -314,7 +315,9 @@ fn note(tool: &str, given: &Given) -> Result<Command, String> {
         None => AttributeAction::Query { quiet: given.has(Does::Quiet), default: given.value(Does::Default) },
     };
     if tool == "crm_master" || given.has(Does::Promotion) {
-        return Ok(Command::Score { node: given.value(Does::Node), what });
+        let resource = given.value(Does::Promotion).or(given.value(Does::Resource));
+        let resource = resource.filter(|name| !name.is_empty());
+        return Ok(Command::Score { resource, node: given.value(Does::Node), what });
     }
     let name = given.value(Does::Name).ok_or("an attribute has to be named with -n")?;
     if given.has(Does::OfAll) && matches!(what, AttributeAction::Query { .. }) {
@@ -344,7 +347,8 @@ fn whose(tool: &str, given: &Given) -> Result<Whose, String> {
 /// Takes the arguments apart.
 fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)>, String> {
     let mut given = Vec::new();
-    let mut args = args.iter();
+    let mut args = args.iter().peekable();
+    let is_value = |next: &&String| !next.starts_with('-');
     while let Some(arg) = args.next() {
         let unknown = || format!("the option {arg:?} is not known");
         let lacks = || format!("the option {arg:?} lacks its value");
@@ -364,6 +368,7 @@ fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)
             let does = found.ok_or_else(unknown)?.2;
             let value = match value {
                 None if does.takes_value() => Some(args.next().ok_or_else(lacks)?.clone()),
+                None if does == Does::Promotion => args.next_if(is_value).cloned(),
                 value => value.map(str::to_owned),
             };
             given.push((does, value));
@@ -373,8 +378,10 @@ fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)
                 let does = options.iter().find(|option| option.0 == letter).ok_or_else(unknown)?.2;
                 if does.takes_value() && letters.is_empty() {
                     given.push((does, Some(args.next().ok_or_else(lacks)?.clone())));
+                } else if does == Does::Promotion && letters.is_empty() {
+                    given.push((does, args.next_if(is_value).cloned()));
                 } else if does.takes_value() || does == Does::Promotion {
-                    given.push((does, (!letters.is_empty()).then(|| letters.to_owned())));
+                    given.push((does, Some(letters.to_owned())));
                     break;
                 } else {
                     given.push((does, None));
@@ -401,18 +408,17 @@ mod tests {
     fn what_agents_write_is_understood() {
         let set = |value: &str| AttributeAction::Set(value.to_owned());
         let ask = |quiet| AttributeAction::Query { quiet, default: None };
-        let mine = |what| Ok(Command::Score { node: None, what });
+        let mine = |what| Ok(Command::Score { resource: None, node: None, what });
         assert_eq!(parse_line("crm_master -l reboot -v 5"), mine(set("5")));
         assert_eq!(parse_line("crm_master -Q -l reboot -v -INFINITY"), mine(set("-INFINITY")));
         assert_eq!(parse_line("crm_master -v -10 -l reboot"), mine(set("-10")));
         assert_eq!(parse_line("crm_master -l reboot -D"), mine(AttributeAction::Delete));
         assert_eq!(parse_line("crm_attribute -p -v 100"), mine(set("100")));
-        assert_eq!(parse_line("crm_attribute --promotion=x --update=100"), mine(set("100")));
         assert_eq!(parse_line("crm_attribute -p -G --quiet"), mine(ask(true)));
         let other = Some("n2".to_owned());
         assert_eq!(
             parse_line("crm_master -N n2 -l reboot -G"),
-            Ok(Command::Score { node: other.clone(), what: ask(false) })
+            Ok(Command::Score { resource: None, node: other.clone(), what: ask(false) })
         );
         let a = |node: &Option<String>, what, lasting| {
             let whose = Whose::Node { node: node.clone(), lasting };
@@ -452,6 +458,27 @@ mod tests {
             [parse_line("crm_node -l -p"), parse_line("crm_node -q")],
             [Ok(Command::Partition), Ok(Command::Quorum)]
         );
+    }
+
+    /// `ocf_promotion_score` of resource-agents 4.13 and later uses the first form.
+    #[test]
+    fn the_resource_of_a_promotion_score_is_attached_or_the_next_word() {
+        for line in [
+            "crm_attribute -p g.db -v 100",
+            "crm_attribute -v 100 -qp g.db",
+            "crm_attribute -pg.db -v 100",
+            "crm_attribute --promotion g.db --update 100",
+            "crm_attribute --promotion=g.db --update=100",
+            "crm_master -r g.db -v 100",
+        ] {
+            let (resource, what) = (Some("g.db".to_owned()), AttributeAction::Set("100".to_owned()));
+            assert_eq!(parse_line(line), Ok(Command::Score { resource, node: None, what }), "{line}");
+        }
+        for line in ["crm_attribute -D -p", "crm_attribute --promotion -D", "crm_attribute --promotion= -D"] {
+            let unnamed = Command::Score { resource: None, node: None, what: AttributeAction::Delete };
+            assert_eq!(parse_line(line), Ok(unnamed), "{line}");
+        }
+        assert!(parse_line("crm_attribute -p g.db extra -D").unwrap_err().contains("is no option"));
     }
 
     #[test]
