@@ -18,6 +18,8 @@ const TRIES: usize = 5;
 /// So much behind the block has to be empty before it is used for the first time.
 const LOOKED_AT: u64 = 1 << 20;
 
+const CHECK_DISK: &str = "check the disk and its paths: dmesg";
+
 /// A block was not read or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{problem}")]
@@ -121,11 +123,8 @@ impl SharedBlock {
     }
 
     fn answer(&self, send: impl Fn() -> std::io::Result<Answer>) -> Result<Answer, BlockError> {
-        let unsent = |error: std::io::Error| BlockError {
-            problem: format!("its driver takes no SCSI command: {error}"),
-            remedy: "use a disk with SCSI commands, a directory or an object store",
-        };
-        let mut answer = send().map_err(unsent)?;
+        let send = || send().map_err(|error| unsent(&error));
+        let mut answer = send()?;
         for _ in 1..TRIES {
             let sense = Sense::parse(&answer.sense);
             if answer.status != Status::CHECK_CONDITION
@@ -133,7 +132,7 @@ impl SharedBlock {
             {
                 break;
             }
-            answer = send().map_err(unsent)?;
+            answer = send()?;
         }
         Ok(answer)
     }
@@ -148,13 +147,29 @@ fn command(code: u8, block: u64) -> [u8; 16] {
     command
 }
 
+/// A command has no answer from the disk. It may have been executed.
+fn unsent(error: &std::io::Error) -> BlockError {
+    if kernel::is_unsupported(error) {
+        return BlockError {
+            problem: format!("its driver takes no SCSI command: {error}"),
+            remedy: "use a disk with SCSI commands, a directory or an object store",
+        };
+    }
+    BlockError { problem: format!("a SCSI command failed: {error}"), remedy: CHECK_DISK }
+}
+
 fn refused(command: &str, answer: &Answer) -> BlockError {
+    if answer.status == Status::RESERVATION_CONFLICT {
+        return BlockError {
+            problem: format!("{command} failed: another host has reserved the disk"),
+            remedy: "use a disk that holds nothing but the vote",
+        };
+    }
     let sense = Sense::parse(&answer.sense);
     let sense =
         sense.map(|it| format!(", sense key {:#x}, code {:02x?}", it.key, it.code)).unwrap_or_default();
-    let (Status(status), host) = (answer.status, answer.host_status);
-    let problem = format!("{command} failed: status {status:#x}, host status {host:#x}{sense}");
-    BlockError { problem, remedy: "check the disk and the way to it: dmesg" }
+    let problem = format!("{command} failed: status {:#x}{sense}", answer.status.0);
+    BlockError { problem, remedy: CHECK_DISK }
 }
 
 #[cfg(test)]

@@ -180,10 +180,6 @@ impl SharedDisk {
 
     /// The error that an answer describes, if it describes one.
     fn error_in(&self, command: &'static str, answer: &Answer) -> Result<Option<Sense>, ReservationError> {
-        if answer.host_status != 0 {
-            let why = format!("no answer (host status {:#x})", answer.host_status);
-            return Err(self.refused(command, why));
-        }
         match (answer.status, Sense::parse(&answer.sense)) {
             (Status::GOOD, _) => Ok(None),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::ILLEGAL_REQUEST => {
@@ -204,12 +200,10 @@ impl SharedDisk {
 
     /// The kernel did not send a command: its driver has no such command, or it failed.
     fn unsent(&self, command: &'static str, source: io::Error) -> ReservationError {
-        match source.raw_os_error() {
-            Some(libc::ENOTTY | libc::EINVAL | libc::EOPNOTSUPP) => {
-                self.unsupported("its driver sends no SCSI commands".to_owned())
-            }
-            _ => ReservationError::System { device: self.path.clone(), command, source },
+        if kernel::is_unsupported(&source) {
+            return self.unsupported("its driver sends no SCSI commands".to_owned());
         }
+        ReservationError::System { device: self.path.clone(), command, source }
     }
 }
 

@@ -152,12 +152,13 @@ struct ScsiCommand {
     info: c_uint,
 }
 
-/// A disk's answer to a SCSI command.
+/// `DRIVER_SENSE`: sense data is present. The only `driver_status` that is not a failure.
+const DRIVER_SENSE: c_ushort = 0x08;
+
+/// A disk's answer to a SCSI command. A command that failed in transport has no answer: it is an `io::Error`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) status: Status,
-    /// The error of the adapter or the way to the disk; 0: none.
-    pub(crate) host_status: u16,
     pub(crate) sense: Vec<u8>,
     pub(crate) data: Vec<u8>,
 }
@@ -207,8 +208,24 @@ fn send(disk: &File, command: &[u8], direction: c_int, mut data: Vec<u8>) -> io:
     let left = usize::try_from(request.bytes_left).unwrap_or(0);
     data.truncate(data.len().saturating_sub(left));
     sense.truncate(usize::from(request.sense_bytes));
-    let (status, host_status) = (Status(c_int::from(request.status)), request.host_status);
-    Ok(Answer { status, host_status, sense, data })
+    let status = disk_status(request.status, request.host_status, request.driver_status)?;
+    Ok(Answer { status, sense, data })
+}
+
+/// The status that the disk returned. After a transport error `SG_IO` succeeds and leaves `status` at 0, which reads as
+/// GOOD; only the other two fields show that the outcome of the command is unknown.
+fn disk_status(status: u8, host_status: c_ushort, driver_status: c_ushort) -> io::Result<Status> {
+    if host_status != 0 || driver_status & !DRIVER_SENSE != 0 {
+        return Err(io::Error::other(format!(
+            "no response from the disk (host status {host_status:#x}, driver status {driver_status:#x})"
+        )));
+    }
+    Ok(Status(c_int::from(status)))
+}
+
+/// Whether an error means that the device's driver does not support SCSI commands at all.
+pub(crate) fn is_unsupported(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::ENOTTY | libc::EINVAL | libc::EOPNOTSUPP))
 }
 
 #[cfg(test)]
@@ -221,6 +238,17 @@ mod tests {
         assert_eq!([REGISTER, RESERVE], [0x4018_70c8, 0x4010_70c9]);
         assert_eq!([RELEASE, PREEMPT_ABORT], [0x4010_70ca, 0x4018_70cc]);
         assert_eq!(size_of::<ScsiCommand>(), 88);
+    }
+
+    #[test]
+    fn a_transport_error_is_never_a_good_status() {
+        // DID_NO_CONNECT, DID_TIME_OUT, DID_TRANSPORT_FAILFAST; DRIVER_TIMEOUT of kernels before 5.14.
+        for (host_status, driver_status) in [(0x01, 0), (0x03, 0), (0x0f, 0), (0, 0x06)] {
+            let error = disk_status(0, host_status, driver_status).unwrap_err();
+            assert!(error.to_string().contains("no response") && !is_unsupported(&error), "{error}");
+        }
+        assert_eq!(disk_status(0, 0, 0).unwrap(), Status::GOOD);
+        assert_eq!(disk_status(0x02, 0, DRIVER_SENSE).unwrap(), Status::CHECK_CONDITION);
     }
 
     #[test]
