@@ -180,8 +180,10 @@ catalogue! {
         /// the reason
         problem: String,
     } => "{place} cannot vote: {problem}."
-    cause: "The directory or object with the third vote does not answer this node, or its record was lost. As long as both \
-            nodes are there, nothing depends on it. If one is lost meanwhile, the other stops too.",
-    remedy: "Mend it before a node is lost: `steadfast quorum show` says how it answers. If the record was lost: \
-             `steadfast quorum set` again.";
+    cause: "This node cannot read or write the directory, object or disk with the third vote, access to it is too slow \
+            for the cluster's profile, or its record was lost. While both nodes are up, nothing depends on it. If the \
+            other node is lost meanwhile, this one stops too.",
+    remedy: "Repair it before a node is lost; `steadfast quorum show` shows the cause, and the alarm clears by itself. If \
+             it is too slow, use a nearer one or `profile = \"patient\"`. If the record was lost, or its disk holds \
+             other partitions, run `steadfast quorum set` again.";
 }
