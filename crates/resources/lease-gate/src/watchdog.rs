@@ -41,6 +41,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+/// Name and identity of the driver for the watchdog in Intel chipsets, which QEMU emulates in every q35 machine.
+const TCO_DRIVER: &str = "iTCO_wdt";
+
 /// A watchdog cannot be armed, fed or disarmed.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchdogError {
@@ -84,6 +87,16 @@ pub enum WatchdogError {
         path: PathBuf,
         /// What it calls itself.
         identity: String,
+    },
+    /// The search found only a watchdog that may never reset this virtual machine.
+    #[error(
+        "{} is the emulated chipset watchdog (iTCO_wdt) of a virtual machine, which may never reset it: add an \
+         i6300esb watchdog to the virtual machine, or `modprobe softdog`",
+        path.display()
+    )]
+    EmulatedTco {
+        /// Path of the device.
+        path: PathBuf,
     },
     /// It does not take the time-out.
     #[error(
@@ -170,6 +183,13 @@ impl Watchdog {
     #[must_use]
     pub fn identity(&self) -> &str {
         &self.identity
+    }
+
+    /// Whether it is the Intel TCO watchdog of a virtual machine. QEMU resets the guest at the second expiry of that
+    /// timer, so after twice the timeout; with machine types up to 7.2 it does not by default, and the guest cannot tell.
+    #[must_use]
+    pub fn is_emulated_tco(&self) -> bool {
+        self.identity == TCO_DRIVER && crate::is_guest()
     }
 
     /// Why the latest feeding failed, if it did. It goes on trying.

@@ -154,6 +154,17 @@ catalogue! {
              has one. It is tried again every few seconds; a change of steadfast.toml needs \
              `systemctl restart steadfast`.";
 
+    20230 WatchdogUnreliable "WATCHDOG_UNRELIABLE" Warning {
+        /// its device
+        device: String,
+    } => "The watchdog {device} is the emulated iTCO_wdt of a virtual machine, and may never reset this node."
+    cause: "`watchdog` in steadfast.toml names the chipset watchdog that QEMU emulates in q35 machines. With machine \
+            types up to 7.2 it does not reset the guest by default, and the guest cannot detect that. With newer types \
+            it resets the guest after twice its timeout, which takeovers from this node wait for.",
+    remedy: "Set `watchdog = \"auto\"` in steadfast.toml, which skips this device, and run \
+             `systemctl restart steadfast`. For a watchdog outside the guest's kernel, add an i6300esb device to the \
+             virtual machine.";
+
     20913 WatchdogUnfed "WATCHDOG_UNFED" Critical {
         /// which group
         group: GroupName,

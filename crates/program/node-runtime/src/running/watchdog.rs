@@ -68,7 +68,35 @@ struct State {
 
 struct Armed {
     dog: lease_gate::Watchdog,
+    /// The timeout that the device is set to.
     record: WatchdogRecord,
+    /// The device resets the machine at its second expiry, if at all.
+    is_emulated_tco: bool,
+}
+
+/// The record of a watchdog that resets its machine only when its timer has expired twice.
+fn with_two_expiries(record: WatchdogRecord) -> WatchdogRecord {
+    WatchdogRecord { timeout_ms: record.timeout_ms.saturating_mul(2), ..record }
+}
+
+/// Whether a device may be armed with `wanted` while the database promises `promised`. The kind of device is known only
+/// once it is open, so the promise that a previous daemon made for an emulated TCO watchdog matches too.
+fn matches_promise(wanted: WatchdogRecord, promised: Option<WatchdogRecord>) -> bool {
+    promised.is_none_or(|promised| promised == wanted || promised == with_two_expiries(wanted))
+}
+
+/// The alarm for an armed watchdog that may not reset this machine.
+pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
+    let is_emulated_tco =
+        node.running.watchdog.state().armed.as_ref().is_some_and(|armed| armed.is_emulated_tco);
+    let alarm = is_emulated_tco.then(|| api::Alarm {
+        event: events::WatchdogUnreliable::ENTRY.id,
+        node: node.name().to_string(),
+        text: "its watchdog is the emulated iTCO_wdt, which may never reset this virtual machine; set \
+               `watchdog = \"auto\"` in steadfast.toml"
+            .to_owned(),
+    });
+    alarm.into_iter().collect()
 }
 
 impl Watchdog {
@@ -104,7 +132,7 @@ impl Watchdog {
     pub(super) fn promised(&self) -> Option<WatchdogRecord> {
         let state = self.state();
         let armed = state.armed.as_ref().filter(|armed| !state.withdrawn && armed.dog.trouble().is_none());
-        armed.map(|armed| armed.record)
+        armed.map(|armed| if armed.is_emulated_tco { with_two_expiries(armed.record) } else { armed.record })
     }
 
     /// Why it is not armed, or not fed.
@@ -148,7 +176,7 @@ pub async fn maintain(node: Arc<Node>) {
         let wanted = wanted(&node, &config);
         let again = match (armed, wanted) {
             // Others count on what the database promises: this one is armed once they do not count on another.
-            (None, Ok(record)) if promised(&node).is_some_and(|other| other != record) => LOOK,
+            (None, Ok(record)) if !matches_promise(record, promised(&node)) => LOOK,
             (None, Ok(record)) if node.running.watchdog.may_be_fed() => arm(&node, &config, record).await,
             (None, Ok(_)) => {
                 if clock::moment().since(began) > PATIENCE {
@@ -192,11 +220,14 @@ async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord
     let armed: Result<Result<_, lease_gate::WatchdogError>, _> = armed.await;
     let problem = match armed {
         Ok(Ok((device, armed))) => {
-            let identity = armed.identity().to_owned();
-            dog.state().armed = Some(Armed { dog: armed, record });
+            let (identity, is_emulated_tco) = (armed.identity().to_owned(), armed.is_emulated_tco());
+            dog.state().armed = Some(Armed { dog: armed, record, is_emulated_tco });
             report_problem(node, config, None);
             let (device, timeout_s) = (device.display().to_string(), timeout.as_secs());
-            node.log.raise(events::WatchdogArmed { device, identity, timeout_s });
+            node.log.raise(events::WatchdogArmed { device: device.clone(), identity, timeout_s });
+            if is_emulated_tco {
+                node.log.raise(events::WatchdogUnreliable { device });
+            }
             if dog.state().ended {
                 release_device(node, config).await;
             }
@@ -311,6 +342,19 @@ async fn release_device(node: &Arc<Node>, config: &config::Watchdog) {
 mod tests {
     use super::*;
     use model::desired::{Profile, StallPolicy};
+
+    #[test]
+    fn an_emulated_tco_watchdog_is_promised_with_twice_its_timeout_and_rearmed_after_a_restart() {
+        let record = |timeout_ms| WatchdogRecord { timeout_ms, granularity_ms: 1_000 };
+        assert_eq!(with_two_expiries(record(5_000)), record(10_000));
+        for promised in [None, Some(record(5_000)), Some(record(10_000))] {
+            assert!(matches_promise(record(5_000), promised), "{promised:?}");
+        }
+        assert!(
+            !matches_promise(record(10_000), Some(record(5_000))),
+            "other nodes would not wait long enough"
+        );
+    }
 
     #[test]
     fn the_usual_time_out_agrees_with_the_timers_of_every_profile() {

@@ -95,6 +95,7 @@ pub(super) fn alarms(
             alarm(events::ClockDiffers::ENTRY.id, name.clone(), text);
         }
     }
+    alarms.extend(crate::running::watchdog::alarms(node));
     alarms.extend(known.alarms.iter().cloned());
     for group in known.groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial")) {
         let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());

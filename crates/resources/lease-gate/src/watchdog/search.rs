@@ -1,6 +1,7 @@
 //! Finds a watchdog of this machine that can be used, for administrators who name none.
 
-use super::{Watchdog, WatchdogError};
+use super::device::Device;
+use super::{TCO_DRIVER, Watchdog, WatchdogError, holder};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,7 +17,7 @@ const FIRST: &str = "/dev/watchdog0";
 
 impl Watchdog {
     /// Arms the first watchdog that can be used, as [`Watchdog::arm`] does, and says which. Where there is none, the
-    /// kernel's own is loaded.
+    /// kernel's own is loaded. An emulated TCO watchdog is skipped (see [`Watchdog::is_emulated_tco`]).
     ///
     /// # Errors
     /// [`WatchdogError`] of the last one that was tried.
@@ -25,18 +26,26 @@ impl Watchdog {
         every: Duration,
         until_boot_ns: &Arc<AtomicU64>,
     ) -> Result<(PathBuf, Self), WatchdogError> {
-        let mut refused = WatchdogError::Missing { path: FIRST.into() };
+        let sys = Path::new("/sys");
+        let skipped = if crate::is_guest() { tco_devices(sys) } else { Vec::new() };
+        let mut refused = match skipped.first() {
+            Some(path) => WatchdogError::EmulatedTco { path: path.clone() },
+            None => WatchdogError::Missing { path: FIRST.into() },
+        };
         let mut tried = Vec::new();
         for load in [false, true] {
             if load {
                 load_softdog();
             }
-            for path in candidates(Path::new("/sys")) {
+            for path in candidates(sys, &skipped) {
                 if tried.contains(&path) {
                     continue;
                 }
                 match Self::arm(&path, timeout, every, until_boot_ns.clone()) {
-                    Ok(armed) => return Ok((path, armed)),
+                    Ok(armed) => {
+                        skipped.iter().for_each(|skipped| disarm_if_left_armed(skipped, timeout));
+                        return Ok((path, armed));
+                    }
                     Err(error) => refused = error,
                 }
                 tried.push(path);
@@ -46,9 +55,31 @@ impl Watchdog {
     }
 }
 
+/// Disarms a skipped device that a daemon of an earlier release left armed: nothing feeds it, so it would reset the
+/// machine. Call this only after another watchdog has been armed in its place.
+fn disarm_if_left_armed(path: &Path, timeout: Duration) {
+    if holder::end(path) {
+        // On failure the device stays armed and resets the machine, which is safe.
+        let _ = Device::arm(path, timeout).and_then(Device::disarm);
+    }
+}
+
+/// The TCO watchdogs of this machine. Without `CONFIG_WATCHDOG_SYSFS` there is no `identity`, only the driver link.
+fn tco_devices(sys: &Path) -> Vec<PathBuf> {
+    let is_tco = |dir: &Path| {
+        fs::read_to_string(dir.join("identity")).is_ok_and(|identity| identity.trim() == TCO_DRIVER)
+            || fs::read_link(dir.join("device/driver")).is_ok_and(|driver| driver.ends_with(TCO_DRIVER))
+    };
+    let entries = fs::read_dir(sys.join("class/watchdog")).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| is_tco(&entry.path()))
+        .map(|entry| Path::new("/dev").join(entry.file_name()))
+        .collect()
+}
+
 /// The watchdogs of this machine, hardware first. With a crash kernel, only the kernel's own: it stands still while the
 /// crash kernel writes its dump, and hardware would end that.
-fn candidates(sys: &Path) -> Vec<PathBuf> {
+fn candidates(sys: &Path, skipped: &[PathBuf]) -> Vec<PathBuf> {
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default().trim().to_owned();
     let has_crash_kernel = read(sys.join("kernel/kexec_crash_loaded")) == "1";
     let entries = fs::read_dir(sys.join("class/watchdog")).into_iter().flatten().flatten();
@@ -61,7 +92,11 @@ fn candidates(sys: &Path) -> Vec<PathBuf> {
         .filter(|(is_softdog, ..)| *is_softdog || !has_crash_kernel)
         .collect();
     found.sort();
-    found.into_iter().map(|(.., name)| Path::new("/dev").join(name)).collect()
+    found
+        .into_iter()
+        .map(|(.., name)| Path::new("/dev").join(name))
+        .filter(|path| !skipped.contains(path))
+        .collect()
 }
 
 fn load_softdog() {
@@ -86,11 +121,31 @@ mod tests {
         let paths = |names: &[&str]| -> Vec<PathBuf> {
             names.iter().map(|name| Path::new("/dev").join(name)).collect()
         };
-        assert_eq!(candidates(&sys), paths(&["watchdog1", "watchdog10", "watchdog0"]));
+        assert_eq!(candidates(&sys, &[]), paths(&["watchdog1", "watchdog10", "watchdog0"]));
         fs::create_dir_all(sys.join("kernel")).unwrap();
         fs::write(sys.join("kernel/kexec_crash_loaded"), "1\n").unwrap();
-        assert_eq!(candidates(&sys), paths(&["watchdog0"]));
+        assert_eq!(candidates(&sys, &[]), paths(&["watchdog0"]));
         fs::remove_dir_all(&sys).unwrap();
-        assert_eq!(candidates(&sys), paths(&[]));
+        assert_eq!(candidates(&sys, &[]), paths(&[]));
+    }
+
+    #[test]
+    fn a_tco_watchdog_is_recognized_by_identity_or_driver_and_skipped() {
+        let sys = tempfile::tempdir().unwrap();
+        let class = sys.path().join("class/watchdog");
+        for (name, identity) in
+            [("watchdog0", "iTCO_wdt"), ("watchdog2", SOFTDOG), ("watchdog3", "i6300ESB timer")]
+        {
+            fs::create_dir_all(class.join(name)).unwrap();
+            fs::write(class.join(name).join("identity"), format!("{identity}\n")).unwrap();
+        }
+        fs::create_dir_all(class.join("watchdog1/device")).unwrap();
+        std::os::unix::fs::symlink(
+            "../../bus/platform/drivers/iTCO_wdt",
+            class.join("watchdog1/device/driver"),
+        )
+        .unwrap();
+        let usable = candidates(sys.path(), &tco_devices(sys.path()));
+        assert_eq!(usable, [Path::new("/dev/watchdog3"), Path::new("/dev/watchdog2")]);
     }
 }
