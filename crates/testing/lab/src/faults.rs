@@ -14,6 +14,16 @@ pub struct Traffic {
     to: Option<String>,
     both_ways: bool,
     network: Option<Network>,
+    protocol: Option<Protocol>,
+}
+
+/// A transport protocol, over IPv4 and IPv6.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    /// TCP.
+    Tcp,
+    /// UDP.
+    Udp,
 }
 
 impl Traffic {
@@ -29,17 +39,23 @@ impl Traffic {
             to: Some(to.name().to_owned()),
             both_ways: false,
             network: None,
+            protocol: None,
         }
     }
 
     /// Everything a host sends and receives.
     pub fn of_host(host: &Host) -> Self {
-        Self { from: Some(host.name().to_owned()), to: None, both_ways: true, network: None }
+        Self { from: Some(host.name().to_owned()), to: None, both_ways: true, network: None, protocol: None }
     }
 
     /// Only on that network, not on both.
     pub fn on(self, network: Network) -> Self {
         Self { network: Some(network), ..self }
+    }
+
+    /// Only packets of this protocol. ARP and all other protocols pass.
+    pub fn only(self, protocol: Protocol) -> Self {
+        Self { protocol: Some(protocol), ..self }
     }
 
     /// The nftables matches, one per direction.
@@ -58,7 +74,11 @@ impl Traffic {
                 let ends = ends.iter().filter_map(|(key, host)| {
                     host.as_ref().map(|host| format!("{key} \"{}\"", port(host, network)))
                 });
-                matches.push(ends.collect::<Vec<_>>().join(" "));
+                let protocol = self.protocol.map(|protocol| match protocol {
+                    Protocol::Tcp => "meta l4proto tcp".to_owned(),
+                    Protocol::Udp => "meta l4proto udp".to_owned(),
+                });
+                matches.push(ends.chain(protocol).collect::<Vec<_>>().join(" "));
             }
         }
         matches
@@ -80,6 +100,13 @@ impl Faults {
     /// Adds a fault: of the `traffic`, `permille` of 1000 frames get lost.
     pub(crate) fn lose(&mut self, traffic: Traffic, permille: u16) {
         self.losses.push((traffic, permille.min(1000)));
+    }
+
+    /// Removes one fault that was added for exactly this traffic.
+    pub(crate) fn restore(&mut self, traffic: &Traffic) {
+        if let Some(index) = self.losses.iter().position(|(lost, _)| lost == traffic) {
+            drop(self.losses.remove(index));
+        }
     }
 
     /// Forgets every fault.
@@ -111,7 +138,13 @@ mod tests {
     use super::*;
 
     fn traffic(from: Option<&str>, to: Option<&str>, both_ways: bool, network: Option<Network>) -> Traffic {
-        Traffic { from: from.map(str::to_owned), to: to.map(str::to_owned), both_ways, network }
+        Traffic {
+            from: from.map(str::to_owned),
+            to: to.map(str::to_owned),
+            both_ways,
+            network,
+            protocol: None,
+        }
     }
 
     fn rules(traffic: Traffic, permille: u16) -> Vec<String> {

@@ -21,7 +21,7 @@
 //!
 //! | Fault | Call |
 //! |---|---|
-//! | frames lost between hosts: all, some, one way, one network | [`Lab::cut`], [`Lab::lose`], [`Lab::isolate`], [`Lab::split`], [`Lab::heal`] |
+//! | frames lost between hosts: all, some, one way, one network, one protocol | [`Lab::cut`], [`Lab::lose`], [`Lab::isolate`], [`Lab::split`], [`Lab::restore`], [`Lab::heal`] |
 //! | a cable pulled (the host sees the carrier go) | [`Lab::link_down`], [`Lab::link_up`] |
 //! | power lost, booted again on the same disk | [`Host::kill`], [`Host::start`] |
 //! | the whole host, or one daemon, stops running for a while | [`Host::freeze`], [`Daemon::freeze`] |
@@ -76,7 +76,7 @@ mod whole;
 pub use command::HostCommand;
 pub use daemon::Daemon;
 pub use error::LabError;
-pub use faults::Traffic;
+pub use faults::{Protocol, Traffic};
 pub use host::Host;
 pub use init::Init;
 pub use network::Network;

@@ -13,8 +13,8 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,9 @@ pub struct Referee {
     /// Who answered last; zero: nobody yet.
     latest: Arc<AtomicU8>,
     began: Instant,
-    thread: JoinHandle<Vec<Question>>,
+    /// The questions whose time for answers is over, oldest first.
+    questions: Arc<Mutex<Vec<Question>>>,
+    thread: JoinHandle<()>,
 }
 
 /// A question, and who answered it: the numbers of hosts.
@@ -66,11 +68,13 @@ impl Host {
         let latest = Arc::new(AtomicU8::new(0));
         let heard = latest.clone();
         let ended = ends.clone();
+        let questions = Arc::<Mutex<Vec<Question>>>::default();
+        let record = questions.clone();
         let thread = std::thread::Builder::new()
             .name(format!("referee of {address}"))
-            .spawn(move || watch(&socket, &question, address, began, &ended, &heard))
+            .spawn(move || watch(&socket, &question, address, began, &ended, &heard, &record))
             .map_err(|error| failed("start a referee", error))?;
-        Ok(Referee { ends, latest, began, thread })
+        Ok(Referee { ends, latest, began, questions, thread })
     }
 }
 
@@ -87,6 +91,14 @@ impl Referee {
         self.began.elapsed()
     }
 
+    /// What it has seen from `from` on (see [`Referee::elapsed`]). It goes on watching.
+    #[must_use]
+    pub fn since(&self, from: Duration) -> Verdict {
+        let questions = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = questions.partition_point(|question| question.at < from);
+        Verdict { questions: questions[first..].to_vec() }
+    }
+
     /// Ends it.
     ///
     /// # Panics
@@ -94,7 +106,9 @@ impl Referee {
     #[must_use]
     pub fn end(self) -> Verdict {
         self.ends.store(true, Ordering::Relaxed);
-        Verdict { questions: self.thread.join().expect("the referee's thread does not panic") }
+        self.thread.join().expect("the referee's thread does not panic");
+        let mut questions = self.questions.lock().unwrap_or_else(PoisonError::into_inner);
+        Verdict { questions: std::mem::take(&mut questions) }
     }
 }
 
@@ -169,22 +183,20 @@ fn watch(
     began: Instant,
     ended: &AtomicBool,
     latest: &AtomicU8,
-) -> Vec<Question> {
-    let mut questions: Vec<Question> = Vec::new();
+    questions: &Mutex<Vec<Question>>,
+) {
     let mut next = Instant::now();
     let mut buffer = [0; 256];
     while !ended.load(Ordering::Relaxed) {
         // What could not be sent is not answered, which is what is counted.
         let _ = rustix::net::send(socket, question, SendFlags::empty());
-        questions.push(Question { at: began.elapsed(), answered: BTreeSet::new() });
+        let mut current = Question { at: began.elapsed(), answered: BTreeSet::new() };
         next = (next + EVERY).max(Instant::now());
         loop {
             match rustix::net::recv(socket, &mut buffer[..], RecvFlags::empty()) {
                 Ok((count, _)) => {
-                    if let (Some(owner), Some(last)) =
-                        (owner(&buffer[..count], address), questions.last_mut())
-                    {
-                        last.answered.insert(owner);
+                    if let Some(owner) = owner(&buffer[..count], address) {
+                        current.answered.insert(owner);
                         latest.store(owner, Ordering::Relaxed);
                     }
                 }
@@ -192,8 +204,8 @@ fn watch(
                 Err(_) => std::thread::sleep(Duration::from_micros(500)),
             }
         }
+        questions.lock().unwrap_or_else(PoisonError::into_inner).push(current);
     }
-    questions
 }
 
 /// The host that says in this frame that it has the address.

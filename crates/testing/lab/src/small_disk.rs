@@ -4,7 +4,8 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use rustix::mount::{MountFlags, mount};
+use rustix::fs::CWD;
+use rustix::mount::{MountFlags, MoveMountFlags, OpenTreeFlags, mount, move_mount, open_tree};
 
 use crate::error::Doing;
 use crate::{Host, LabError};
@@ -35,6 +36,22 @@ impl Host {
 }
 
 impl SmallDisk<'_> {
+    /// Mounts the same disk at `path` on another host as well. The data survives a power loss of that host;
+    /// attach the disk again after each boot.
+    ///
+    /// # Errors
+    /// One of the hosts is down, or the mount is refused.
+    pub fn attach(&self, host: &Host, path: impl AsRef<Path>) -> Result<(), LabError> {
+        let path = path.as_ref();
+        let what = || format!("attach {} at {} on {}", self.path.display(), path.display(), host.name());
+        let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+        let tree = self.host.within(|| open_tree(CWD, &self.path, flags).doing(what))??;
+        host.within(|| {
+            fs::create_dir_all(path).doing(what)?;
+            move_mount(&tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH).doing(what)
+        })?
+    }
+
     /// Takes all space that is left, to the last byte.
     ///
     /// # Errors

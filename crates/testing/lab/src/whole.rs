@@ -114,6 +114,14 @@ impl Lab {
         self.ground.switch.change(|faults| faults.lose(traffic, 1000))
     }
 
+    /// Ends one [`Lab::cut`] or [`Lab::lose`] of exactly this traffic. All other faults stay in force.
+    ///
+    /// # Errors
+    /// The switch refuses the rules.
+    pub fn restore(&self, traffic: &Traffic) -> Result<(), LabError> {
+        self.ground.switch.change(|faults| faults.restore(traffic))
+    }
+
     /// Drops frames of the traffic at random: `permille` of 1000, so 50 is 5 %.
     ///
     /// # Errors

@@ -237,3 +237,18 @@ fn sixteen_hosts_fit() {
     hears(first, last, last.ipv4(Network::Second));
     hears(last, first, first.ipv6(Network::First));
 }
+
+#[test]
+fn an_attached_disk_survives_a_power_loss() {
+    let Some(lab) = lab::or_skip("an_attached_disk_survives_a_power_loss", 2) else { return };
+    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let disk = n2.small_disk("/srv/disk", 1 << 20).expect("mounted");
+    disk.attach(n1, "/srv/data").expect("attached");
+    n1.within(|| fs::write("/srv/data/file", "kept")).expect("n1 is up").expect("written");
+    n1.kill().expect("killed");
+    n1.start().expect("started");
+    let read = || n1.within(|| fs::read_to_string("/srv/data/file").ok()).expect("n1 is up");
+    assert_eq!(read(), None);
+    disk.attach(n1, "/srv/data").expect("attached");
+    assert_eq!(read().as_deref(), Some("kept"));
+}

@@ -1,9 +1,11 @@
 //! The two networks and their faults.
 
 use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
 
-use crate::common::{hears, is_deaf};
-use lab::{Host, Network, Traffic};
+use crate::common::{PATIENCE, hears, is_deaf};
+use lab::{Host, Network, Protocol, Traffic};
 
 /// Both addresses of a host on both networks.
 fn everywhere(from: &Host, to: &Host, check: fn(&Host, &Host, std::net::IpAddr)) {
@@ -104,4 +106,27 @@ fn the_machine_s_own_network_is_untouched() {
     let Some(_lab) = lab::or_skip("the_machine_s_own_network_is_untouched", 2) else { return };
     let after = fs::read_to_string("/proc/net/dev").expect("readable").lines().count();
     assert_eq!(before, after);
+}
+
+#[test]
+fn a_cut_of_one_protocol_spares_the_other_and_is_restored_alone() {
+    let Some(lab) = lab::or_skip("a_cut_of_one_protocol_spares_the_other_and_is_restored_alone", 2) else {
+        return;
+    };
+    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let address = n2.ipv4(Network::First);
+    let listener = n2.within(|| TcpListener::bind((address, 0))).expect("n2 is up").expect("bound");
+    let target = listener.local_addr().expect("bound");
+    let connects =
+        |timeout| n1.within(|| TcpStream::connect_timeout(&target, timeout).is_ok()).expect("n1 is up");
+    let [tcp, udp] = [Protocol::Tcp, Protocol::Udp].map(|protocol| Traffic::one_way(n1, n2).only(protocol));
+
+    lab.cut(tcp.clone()).expect("cut");
+    hears(n1, n2, address);
+    assert!(!connects(Duration::from_millis(200)));
+
+    lab.cut(udp).expect("cut");
+    lab.restore(&tcp).expect("restore");
+    assert!(connects(PATIENCE));
+    is_deaf(n1, n2, address);
 }
