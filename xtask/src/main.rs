@@ -20,6 +20,8 @@ Usage: cargo xtask TASK [ARGS]
   test [ARGS]   run all tests; ARGS go to the test runner (nextest where it is installed)
   test --long   run the simulations with new seeds until Ctrl-C; print the seed that fails
   agents [WORDS]  run the whole life of installed OCF agents, all or those with a word in their names
+  chaos [WORKLOAD] [--seed N] [--steps N] [--topology three-nodes|witness] [--program PATH]
+                run random faults and administrator actions against a real cluster (docs/chaos.md)
   prereqs       install the packages that the tests need, where that is possible
   deb|rpm [--arch x86_64|aarch64] [DIR]
                 build a package into DIR, without one into the build's own folder
@@ -42,6 +44,7 @@ fn main() -> ExitCode {
         ("test", rest) => suite::run(rest),
         ("agents", words) => suite::run_agents(words),
         ("demo", rest) => demo(rest, &args),
+        ("chaos", rest) => chaos(rest),
         ("bench", rest) => bench(rest),
         ("deb" | "rpm", rest) => packages::build(task, rest),
         ("test-packages", []) => packages::test(),
@@ -71,6 +74,13 @@ fn main() -> ExitCode {
 fn demo(rest: &[&str], args: &[&str]) -> Result<(), Failure> {
     needs::of_demo(rest).ensure()?;
     cargo::run_program("steadfast", &["steadfast", "plugin-host"], args)
+}
+
+/// Builds the chaos test and, unless `--program` names another one, the program that it tests.
+fn chaos(rest: &[&str]) -> Result<(), Failure> {
+    needs::of_chaos().ensure()?;
+    let has_program = rest.iter().any(|arg| arg.split('=').next() == Some("--program"));
+    cargo::run_program("chaos", if has_program { &["chaos"] } else { &["chaos", "steadfast"] }, rest)
 }
 
 /// Builds the benchmarks and the optimised program that they measure, and runs them.

@@ -58,6 +58,22 @@ pub(crate) fn of_bench(args: &[&str]) -> Wanted {
     wanted
 }
 
+/// Packages for `chaos`. Each workload names its own in a line `# needs-packages: …` of its `install.sh`.
+pub(crate) fn of_chaos() -> Wanted {
+    let mut wanted = Wanted::to_build();
+    for package in HOSTS.into_iter().chain(["systemd"]) {
+        wanted.add(package, "hosts made of network namespaces, with systemd");
+    }
+    for example in fs::read_dir(workspace().join("examples")).into_iter().flatten().flatten() {
+        let script = fs::read_to_string(example.path().join("install.sh")).unwrap_or_default();
+        let lists = script.lines().filter_map(|line| line.strip_prefix("# needs-packages: "));
+        for package in lists.flat_map(|list| list.split(',')) {
+            wanted.add(package.trim(), &format!("the workload `{}`", example.file_name().display()));
+        }
+    }
+    wanted
+}
+
 /// Packages for the tests that `ARGS` choose: of one crate after `-p CRATE`, else of all.
 pub(crate) fn of_tests(args: &[&str]) -> Wanted {
     let mut wanted = Wanted::to_build();

@@ -26,7 +26,7 @@ enum Sign {
 
 /// Names of Debian and Ubuntu; both have all of them in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Sign); 37] = [
+const PACKAGES: [(&str, Sign); 39] = [
     ("aide", Sign::Program("aide")),
     ("apache2-bin", Sign::Program("apache2")),
     ("bind9", Sign::Program("named")),
@@ -42,6 +42,7 @@ const PACKAGES: [(&str, Sign); 37] = [
     ("e2fsprogs", Sign::Program("mkfs.ext4")),
     ("fence-agents", Sign::Program("fence_dummy")),
     ("gcc", Sign::Program("cc")),
+    ("haproxy", Sign::Program("haproxy")),
     ("iproute2", Sign::Program("ip")),
     ("kmod", Sign::Program("modprobe")),
     ("libc6-dev", Sign::File("include/stdio.h")),
@@ -63,6 +64,7 @@ const PACKAGES: [(&str, Sign); 37] = [
     ("rpm", Sign::Program("rpmbuild")),
     ("samba", Sign::Program("smbd")),
     ("smbclient", Sign::Program("smbclient")),
+    ("systemd", Sign::Program("systemctl")),
     ("xfsprogs", Sign::Program("mkfs.xfs")),
 ];
 

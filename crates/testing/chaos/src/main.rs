@@ -1,0 +1,131 @@
+//! The chaos test: a seeded sequence of faults and administrator actions against real daemons under systemd.
+//!
+//! `schedule` generates the steps and `oracle` decides what is a failure; both are pure. `run` executes the
+//! steps on a `cluster`, which it drives through the command line only, so that released programs can be tested
+//! too. docs/chaos.md is the manual.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "the timeline is the program's output")]
+
+mod client;
+mod cluster;
+mod condition;
+mod error;
+mod oracle;
+mod record_store;
+mod run;
+mod schedule;
+mod status;
+mod timeline;
+mod topology;
+mod workload;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::Parser;
+
+use crate::error::{Context as _, Error};
+use crate::timeline::Timeline;
+use crate::topology::Topology;
+use crate::workload::Workload;
+
+/// The test could not be run. 1 is a violation, 2 a usage error.
+const EXIT_NOT_RUN: u8 = 3;
+
+/// Run random faults and administrator actions against a real cluster on this machine (needs root)
+#[derive(Debug, Parser)]
+#[command(name = "cargo xtask chaos", bin_name = "cargo xtask chaos")]
+struct Args {
+    /// The name of a directory in examples/
+    #[arg(default_value = "haproxy", value_parser = Workload::by_name)]
+    workload: &'static Workload,
+    /// Determines the steps [default: a new one]
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+    /// The number of steps
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    steps: u32,
+    /// The members of the cluster
+    #[arg(long, value_enum, default_value_t = Topology::ThreeNodes)]
+    topology: Topology,
+    /// The program `steadfast` to test [default: the one built from this source tree]
+    #[arg(long, value_name = "PATH")]
+    program: Option<PathBuf>,
+    /// Where to keep the logs [default: target/chaos/WORKLOAD-TOPOLOGY-SEED]
+    #[arg(long, value_name = "DIR")]
+    logs: Option<PathBuf>,
+}
+
+impl Args {
+    fn replay_command(&self, seed: u64, steps: u32) -> String {
+        let (workload, topology) = (self.workload.name, self.topology);
+        let program = self.program.as_ref().map(|path| format!(" --program {}", path.display()));
+        let program = program.unwrap_or_default();
+        format!("cargo xtask chaos {workload} --topology {topology} --seed {seed} --steps {steps}{program}")
+    }
+}
+
+fn main() -> ExitCode {
+    let args = Args::parse();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let seed = args.seed.unwrap_or_else(|| now.subsec_nanos().into());
+    println!("{}", args.replay_command(seed, args.steps));
+    let mut last_step = 1;
+    match test(&args, seed, &mut last_step) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(Error::Violation(violation)) => {
+            println!("FAILED: {violation}\nReplay: {}", args.replay_command(seed, last_step));
+            ExitCode::FAILURE
+        }
+        Err(error) => {
+            eprintln!("chaos: {error}");
+            ExitCode::from(EXIT_NOT_RUN)
+        }
+    }
+}
+
+fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
+    let executable = std::env::current_exe().context("find this program")?;
+    let program = args.program.clone().unwrap_or_else(|| executable.with_file_name("steadfast"));
+    let program = std::fs::read(&program).context(format!("read the program {}", program.display()))?;
+    let logs = args.logs.clone().unwrap_or_else(|| {
+        let target = executable.ancestors().nth(2).unwrap_or(&executable);
+        target.join(format!("chaos/{}-{}-{seed}", args.workload.name, args.topology))
+    });
+    let timeline = Timeline::create(&logs)?;
+    println!("Logs: {}", logs.display());
+
+    let lab = lab::Lab::new(topology::HOST_COUNT)?;
+    let cluster = cluster::Cluster::install(&lab, args.topology, args.workload, &program)?;
+    drop(program);
+    let steps = schedule::generate(seed, args.steps);
+    let result = run::execute(&cluster, &steps, &timeline, last_step);
+    cluster.save_logs(&logs);
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(line: &str) -> Result<Args, clap::Error> {
+        Args::try_parse_from(line.split(' '))
+    }
+
+    #[test]
+    fn the_replay_command_selects_the_same_run() {
+        let args = parse("chaos process --topology witness --program /opt/steadfast").unwrap();
+        let command = args.replay_command(7, 12);
+        let replay = parse(command.strip_prefix("cargo xtask ").unwrap()).unwrap();
+        assert_eq!((replay.workload.name, replay.topology), ("process", Topology::Witness));
+        assert_eq!((replay.seed, replay.steps, replay.program), (Some(7), 12, args.program));
+    }
+
+    #[test]
+    fn bad_arguments_are_refused() {
+        assert!(parse("chaos nginx").unwrap_err().to_string().contains("haproxy, process"));
+        for line in ["chaos --steps 0", "chaos --seed -1", "chaos --topology ring"] {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
+}

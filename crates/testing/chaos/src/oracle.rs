@@ -1,0 +1,24 @@
+//! The oracles: pure functions and state machines that decide from observations whether a promise was broken.
+//!
+//! Times are durations since the start of the run.
+
+pub(crate) mod alarms;
+pub(crate) mod forecast;
+pub(crate) mod owners;
+pub(crate) mod recovery;
+pub(crate) mod writes;
+
+/// A broken promise, with the evidence.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Violation {
+    #[error("two owners: {0}")]
+    TwoOwners(String),
+    #[error("lost acknowledged write: {0}")]
+    LostWrite(String),
+    #[error("wrong forecast: {0}")]
+    WrongForecast(String),
+    #[error("missing alarm: {0}")]
+    MissingAlarm(String),
+    #[error("not recovered: {0}")]
+    NotRecovered(String),
+}

@@ -1,0 +1,119 @@
+//! Missing alarms: a node reports nothing although the service is down or has lost its protection.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Violation;
+use crate::status::Status;
+use crate::topology::HostId;
+
+pub(crate) const ALARM_DEADLINE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Problem {
+    Outage,
+    Unprotected,
+}
+
+/// Tracks for how long each node has failed to report a problem of one group.
+#[derive(Debug)]
+pub(crate) struct AlarmOracle {
+    group: &'static str,
+    unreported_since: BTreeMap<(HostId, Problem), Duration>,
+}
+
+impl AlarmOracle {
+    pub(crate) fn new(group: &'static str) -> Self {
+        Self { group, unreported_since: BTreeMap::new() }
+    }
+
+    /// Takes the response of `node` to a status request at `now`. `last_write` is the time of the last
+    /// acknowledged write: the outage, if any, began then.
+    pub(crate) fn observe(
+        &mut self,
+        now: Duration,
+        node: HostId,
+        status: Option<&Status>,
+        last_write: Duration,
+    ) -> Result<(), Violation> {
+        // Without a response or without quorum, the status is not green.
+        let status = status.filter(|status| status.is_quorate());
+        let unprotected = |status: &Status| {
+            status.alarms.is_empty()
+                && status.group(self.group).is_some_and(|group| group.unprotected_reason().is_some())
+        };
+        let problems = [
+            (Problem::Outage, status.is_some_and(|status| !self.reports_outage(status)), last_write),
+            (Problem::Unprotected, status.is_some_and(unprotected), Duration::ZERO),
+        ];
+        for (problem, is_unreported, earliest) in problems {
+            if !is_unreported {
+                self.unreported_since.remove(&(node, problem));
+                continue;
+            }
+            let since = *self.unreported_since.entry((node, problem)).or_insert(now);
+            let duration = now.saturating_sub(since.max(earliest));
+            if duration > ALARM_DEADLINE {
+                let state = if problem == Problem::Outage { "down" } else { "unprotected" };
+                let (group, seconds) = (self.group, duration.as_secs());
+                let text =
+                    format!("{group} has been {state} for {seconds} s, and {node} shows no alarm for it");
+                return Err(Violation::MissingAlarm(text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether every node reported an outage in its latest status.
+    pub(crate) fn is_outage_reported(&self) -> bool {
+        self.unreported_since.keys().all(|(_, problem)| *problem != Problem::Outage)
+    }
+
+    /// The leader must name the group. Another node may be cut off from the leader, so any alarm will do.
+    fn reports_outage(&self, status: &Status) -> bool {
+        let names_group = |text: &str| {
+            text.split(|c: char| !c.is_alphanumeric() && c != '-').any(|word| word == self.group)
+        };
+        status.alarms.iter().any(|alarm| !status.is_leader() || names_group(&alarm.text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first second at which the oracle fires, if the last write is acknowledged at second `outage_from`.
+    fn fires_at(outage_from: u64, status: impl Fn(u64) -> Option<Status>) -> Option<u64> {
+        let mut oracle = AlarmOracle::new("web");
+        (0..100).find(|&second| {
+            let [now, last_write] = [second, second.min(outage_from)].map(Duration::from_secs);
+            oracle.observe(now, HostId(1), status(second).as_ref(), last_write).is_err()
+        })
+    }
+
+    #[test]
+    fn an_outage_with_a_green_status_is_a_violation_after_the_deadline() {
+        assert_eq!(fires_at(10, |_| Some(Status::healthy("n1"))), Some(41));
+        assert_eq!(fires_at(10, |_| Some(Status::healthy("n3"))), Some(41));
+        assert_eq!(fires_at(100, |_| Some(Status::healthy("n1"))), None);
+    }
+
+    #[test]
+    fn the_leader_must_name_the_group() {
+        let alarm = |node, text| fires_at(0, |_| Some(Status::healthy(node).with_alarm(text)));
+        assert_eq!(alarm("n1", "not heard from; see the website"), Some(31));
+        assert_eq!(alarm("n1", "group web is down"), None);
+        assert_eq!(alarm("n3", "not heard from"), None);
+    }
+
+    #[test]
+    fn the_deadline_begins_when_the_node_responds() {
+        assert_eq!(fires_at(0, |second| (second >= 50).then(|| Status::healthy("n1"))), Some(81));
+    }
+
+    #[test]
+    fn lost_protection_needs_an_alarm() {
+        assert_eq!(fires_at(100, |_| Some(Status::healthy("n1").without_protection())), Some(31));
+        assert_eq!(fires_at(100, |_| Some(Status::healthy("n1").without_protection().with_alarm("x"))), None);
+    }
+}

@@ -1,0 +1,76 @@
+//! Lost writes, and the rule that keeps the test from destroying data itself.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use super::Violation;
+use crate::topology::HostId;
+
+/// Every acknowledged write must be stored. A write without an acknowledgement may be stored or not.
+pub(crate) fn check_stored<T: Ord + Debug>(
+    location: &str,
+    acknowledged: &BTreeSet<T>,
+    stored: &BTreeSet<T>,
+) -> Result<(), Violation> {
+    let lost: Vec<_> = acknowledged.difference(stored).collect();
+    let Some(first) = lost.first() else { return Ok(()) };
+    let (lost, all) = (lost.len(), acknowledged.len());
+    Err(Violation::LostWrite(format!("{location} lacks {lost} of {all} writes; the first is {first:?}")))
+}
+
+/// The texts that `steadfast export` may print: the last acknowledged one, and later ones of unknown outcome.
+#[derive(Debug, Default)]
+pub(crate) struct ConfigurationHistory(Vec<String>);
+
+impl ConfigurationHistory {
+    pub(crate) fn record(&mut self, text: String, acknowledged: bool) {
+        if acknowledged {
+            self.0.clear();
+        }
+        self.0.push(text);
+    }
+
+    pub(crate) fn check(&self, node: HostId, exported: &str) -> Result<(), Violation> {
+        if self.0.iter().any(|text| text == exported) {
+            return Ok(());
+        }
+        Err(Violation::LostWrite(format!("{node} exports an outdated configuration:\n{exported}")))
+    }
+}
+
+/// Whether each data set has a current copy on another host than `host`. `copies` lists the hosts by data set.
+pub(crate) fn may_erase(host: HostId, copies: &[Vec<HostId>]) -> bool {
+    copies.iter().all(|holders| holders.iter().any(|holder| *holder != host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topology::MEMBERS;
+
+    #[test]
+    fn a_missing_acknowledged_write_is_a_violation() {
+        assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2, 3].into()), Ok(()));
+        let expected = Violation::LostWrite("the store lacks 1 of 2 writes; the first is 3".to_owned());
+        assert_eq!(check_stored("the store", &[1, 3].into(), &[1, 2].into()), Err(expected));
+    }
+
+    #[test]
+    fn a_configuration_older_than_the_acknowledged_one_is_a_violation() {
+        let mut history = ConfigurationHistory::default();
+        for (text, acknowledged) in [("old", true), ("acknowledged", true), ("timed out", false)] {
+            history.record(text.to_owned(), acknowledged);
+        }
+        assert_eq!(history.check(MEMBERS[0], "acknowledged"), Ok(()));
+        assert_eq!(history.check(MEMBERS[0], "timed out"), Ok(()));
+        assert!(matches!(history.check(MEMBERS[0], "old"), Err(Violation::LostWrite(_))));
+    }
+
+    #[test]
+    fn the_last_current_copy_is_not_erased() {
+        let [n1, n2, n3] = MEMBERS;
+        assert!(may_erase(n1, &[vec![n1, n2], vec![n3]]));
+        assert!(!may_erase(n3, &[vec![n1, n2], vec![n3]]));
+        assert!(!may_erase(n1, &[vec![]]));
+    }
+}

@@ -1,0 +1,236 @@
+//! Executes a schedule, and feeds the oracles while it waits.
+//!
+//! `actions` carries out the steps, `checks` waits for what the cluster owes. Nothing here repairs the cluster:
+//! the end of a condition removes its cause and nothing else.
+
+mod actions;
+mod checks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use lab::{Network, Referee};
+
+use crate::client::{Acknowledgement, Client, OUTAGE_THRESHOLD};
+use crate::cluster::Cluster;
+use crate::condition::Condition;
+use crate::error::{Context as _, Error};
+use crate::oracle::alarms::AlarmOracle;
+use crate::oracle::owners;
+use crate::oracle::recovery::Episode;
+use crate::oracle::writes::ConfigurationHistory;
+use crate::record_store::RecordStore;
+use crate::schedule::Step;
+use crate::status::Status;
+use crate::timeline::Timeline;
+use crate::topology::{CLIENT_HOST, HostId, MEMBERS, REFEREE_HOST};
+use crate::workload::VIRTUAL_IP;
+
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
+const STATUS_INTERVAL: Duration = Duration::from_millis(1_500);
+
+struct Run<'a> {
+    cluster: &'a Cluster<'a>,
+    timeline: &'a Timeline,
+    client: Client,
+    store: RecordStore,
+    referee: Referee,
+    /// The referee's time up to which its replies were checked.
+    referee_checked: Duration,
+
+    /// The conditions in force, by the number of the step that began them.
+    active: BTreeMap<u32, Condition<HostId>>,
+    /// Administrative states that have ended, but whose undo the cluster has not acknowledged yet.
+    pending_undo: Vec<Condition<HostId>>,
+    episode: Episode,
+    last_action: Duration,
+
+    /// The latest responses; a node that did not respond is absent.
+    statuses: BTreeMap<HostId, Status>,
+    statuses_polled: Duration,
+    /// The latest write that the timeline has accounted for.
+    last_seen_write: Option<Acknowledgement>,
+    /// When the service last started or came back; `None` during an outage.
+    serving_since: Option<Duration>,
+
+    alarms: AlarmOracle,
+    configurations: ConfigurationHistory,
+    /// The acknowledged writes to the cluster database, which are the names of credentials.
+    database_writes: BTreeSet<String>,
+    database_write_attempts: u32,
+    confirmed_forecasts: u32,
+}
+
+/// Forms the cluster and runs `steps`. `last_step` is the number of the step that was begun last.
+pub(crate) fn execute(
+    cluster: &Cluster<'_>,
+    steps: &[Step],
+    timeline: &Timeline,
+    last_step: &mut u32,
+) -> Result<(), Error> {
+    cluster.form()?;
+    let mut run = Run::start(cluster, timeline)?;
+    let result = run.execute_steps(steps, last_step);
+    match &result {
+        Ok(()) => timeline.print(format_args!(
+            "PASSED: {} steps, {} acknowledged records, {} acknowledged cluster changes, {} confirmed forecasts",
+            steps.len(),
+            run.client.writes_since(Duration::ZERO).len(),
+            run.database_writes.len(),
+            run.confirmed_forecasts,
+        )),
+        Err(error) => run.print_state(error),
+    }
+    result
+}
+
+impl<'a> Run<'a> {
+    fn start(cluster: &'a Cluster<'a>, timeline: &'a Timeline) -> Result<Self, Error> {
+        let client_host = cluster.host(CLIENT_HOST);
+        Ok(Self {
+            cluster,
+            timeline,
+            store: RecordStore::start(client_host)?,
+            client: Client::start(client_host, cluster.workload.service, timeline.start)?,
+            referee: cluster.host(REFEREE_HOST).watch_address(VIRTUAL_IP, Network::First)?,
+            referee_checked: Duration::ZERO,
+            active: BTreeMap::new(),
+            pending_undo: Vec::new(),
+            episode: Episode::default(),
+            last_action: timeline.now(),
+            statuses: BTreeMap::new(),
+            statuses_polled: Duration::ZERO,
+            last_seen_write: None,
+            serving_since: None,
+            alarms: AlarmOracle::new(cluster.workload.group),
+            configurations: ConfigurationHistory::default(),
+            database_writes: BTreeSet::new(),
+            database_write_attempts: 0,
+            confirmed_forecasts: 0,
+        })
+    }
+
+    fn execute_steps(&mut self, steps: &[Step], last_step: &mut u32) -> Result<(), Error> {
+        self.apply_configuration(MEMBERS[0])?.context("apply the workload")?;
+        self.await_recovery()?;
+        for step in steps {
+            *last_step = step.number;
+            // The fault of this step then hits a change that was acknowledged a moment ago.
+            self.write_database();
+            self.perform(step)?;
+            self.last_action = self.timeline.now();
+            self.wait_until(|run| Ok(run.timeline.now() >= run.last_action + step.pause))?;
+            if step.settle {
+                self.settle()?;
+            }
+        }
+        // A replay that ends at a failed step must fail as well, so this comes before the causes are removed.
+        self.settle()?;
+        while let Some((_, condition)) = self.active.pop_first() {
+            self.timeline.print(format_args!("finally: end the {condition}"));
+            self.end(condition)?;
+        }
+        self.last_action = self.timeline.now();
+        self.await_recovery()
+    }
+
+    /// Runs the continuous oracles until `is_done` returns true or an error.
+    fn wait_until(&mut self, mut is_done: impl FnMut(&mut Self) -> Result<bool, Error>) -> Result<(), Error> {
+        loop {
+            self.check_owners()?;
+            self.report_service();
+            if is_done(self)? {
+                return Ok(());
+            }
+            std::thread::sleep(TICK_INTERVAL);
+            if self.timeline.now() >= self.statuses_polled + STATUS_INTERVAL {
+                self.poll_statuses()?;
+                self.retry_undo()?;
+            }
+        }
+    }
+
+    fn check_owners(&mut self) -> Result<(), Error> {
+        // The request that is still open now is examined by the next call.
+        let next = self.referee.elapsed().saturating_sub(Duration::from_secs(1));
+        owners::check_address(&self.referee.since(self.referee_checked).several())?;
+        self.referee_checked = next;
+        Ok(owners::check_writers(&self.store.writers())?)
+    }
+
+    fn poll_statuses(&mut self) -> Result<(), Error> {
+        for &node in self.cluster.topology.nodes() {
+            let requested = self.timeline.now();
+            let status = if self.is_running(node) { self.cluster.status(node)? } else { None };
+            let text = |status: Option<&Status>| {
+                status.map_or_else(|| "no response".to_owned(), ToString::to_string)
+            };
+            if text(status.as_ref()) != text(self.statuses.get(&node)) {
+                self.timeline.log(format_args!("  status of {node}: {}", text(status.as_ref())));
+            }
+            let last_write = self.client.last_write().map_or(Duration::ZERO, |write| write.at);
+            let verdict = self.alarms.observe(requested, node, status.as_ref(), last_write);
+            self.statuses.remove(&node);
+            self.statuses.extend(status.map(|status| (node, status)));
+            verdict?;
+        }
+        self.statuses_polled = self.timeline.now();
+        Ok(())
+    }
+
+    /// Adds outages, restarts and moves, as the client saw them, to the timeline.
+    fn report_service(&mut self) {
+        let from = self.last_seen_write.as_ref().map_or(Duration::ZERO, |write| write.at);
+        for write in self.client.writes_since(from) {
+            let previous = self.last_seen_write.as_ref();
+            let gap = write.at.saturating_sub(previous.map_or(self.last_action, |previous| previous.at));
+            let is_same = previous.is_some_and(|previous| previous.instance == write.instance);
+            if !is_same || self.serving_since.is_none() {
+                let instance = if is_same { "the same" } else { "a new" };
+                self.timeline.print(format_args!(
+                    "  served by {instance} instance on {} after {gap:.1?}",
+                    write.instance.node
+                ));
+                self.serving_since = Some(write.at);
+            }
+            self.last_seen_write = Some(write);
+        }
+        if !self.is_served_since(Duration::ZERO) && self.serving_since.take().is_some() {
+            self.timeline.print("  the service is down");
+        }
+    }
+
+    /// Whether the service is up, and has acknowledged a write that was sent at `from` or later.
+    fn is_served_since(&self, from: Duration) -> bool {
+        let is_recent = |write: &Acknowledgement| self.timeline.now() < write.at + OUTAGE_THRESHOLD;
+        self.client.last_write().is_some_and(|write| write.sent >= from && is_recent(&write))
+    }
+
+    /// Whether the member is powered on and nothing on it is frozen.
+    fn is_running(&self, member: HostId) -> bool {
+        let is_frozen = |condition: &Condition<HostId>| {
+            [Condition::HostFrozen(member), Condition::DaemonFrozen(member)].contains(condition)
+        };
+        self.cluster.host(member).is_up() && !self.active.values().any(is_frozen)
+    }
+
+    /// The latest status of the leader, if a running node claims to lead.
+    fn leader(&self) -> Option<(HostId, &Status)> {
+        let leaders =
+            self.statuses.iter().filter(|(node, status)| status.is_leader() && self.is_running(**node));
+        leaders.max_by_key(|(_, status)| status.revision).map(|(node, status)| (*node, status))
+    }
+
+    fn print_state(&self, error: &Error) {
+        self.timeline.log(format_args!("FAILED: {error}"));
+        for condition in self.active.values().chain(&self.pending_undo) {
+            self.timeline.print(format_args!("in force: {condition}"));
+        }
+        for (node, status) in &self.statuses {
+            self.timeline.print(format_args!("status of {node}: {status}"));
+        }
+        if let Ok(pressure) = std::fs::read_to_string("/proc/loadavg") {
+            self.timeline.print(format_args!("load average of this machine: {}", pressure.trim()));
+        }
+    }
+}

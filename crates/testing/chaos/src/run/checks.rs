@@ -1,0 +1,158 @@
+//! Waits for what the cluster owes in its current state: recovery, service, an alarm, or its own forecast.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::Run;
+use crate::condition::Condition;
+use crate::error::{Context as _, Error};
+use crate::oracle::alarms::ALARM_DEADLINE;
+use crate::oracle::forecast::{self, Observation};
+use crate::oracle::recovery::{self, Episode};
+use crate::oracle::{Violation, writes};
+use crate::status::Loss;
+use crate::topology::{CLIENT_HOST, HostId};
+
+/// With conditions in force, a forecast is binding once nothing has changed for this long. A green status is
+/// binding at once.
+const STABLE_TIME: Duration = Duration::from_secs(30);
+
+/// The longest wait for a stable state.
+const STABLE_TIMEOUT: Duration = Duration::from_secs(50);
+
+/// The time after an action by which an outage that it causes is visible: the lease and the client's threshold.
+const EFFECT_DELAY: Duration = Duration::from_secs(4);
+
+#[derive(Deserialize)]
+struct Credential {
+    name: String,
+}
+
+impl Run<'_> {
+    pub(super) fn settle(&mut self) -> Result<(), Error> {
+        if self.active.is_empty() {
+            return self.await_recovery();
+        }
+        let start = self.timeline.now();
+        self.wait_until(|run| {
+            let now = run.timeline.now();
+            if run.is_served_since(run.last_action) {
+                return Ok(now >= run.last_action + EFFECT_DELAY);
+            }
+            let in_force: Vec<_> = run.active.values().chain(&run.pending_undo).copied().collect();
+            if run.episode.requires_service(run.cluster.topology, &in_force) {
+                let problem = "the service is down although a majority and a node for the group are left";
+                run.episode.check_deadline(run.last_action, now, problem)?;
+                return Ok(false);
+            }
+            // An alarm that comes and goes could keep this waiting forever.
+            let is_reported =
+                run.statuses_polled > run.last_action + EFFECT_DELAY && run.alarms.is_outage_reported();
+            Ok(is_reported || now > start + ALARM_DEADLINE * 2)
+        })
+    }
+
+    /// Waits until the cluster is fully healthy and has every acknowledged write. No condition may be active.
+    pub(super) fn await_recovery(&mut self) -> Result<(), Error> {
+        let mut examined = Duration::ZERO;
+        self.wait_until(|run| {
+            if run.statuses_polled <= examined.max(run.last_action) {
+                return Ok(false);
+            }
+            examined = run.statuses_polled;
+            let (problem, lost_write) = match run.find_problem() {
+                Some(problem) => (problem, None),
+                None => match run.verify_writes() {
+                    Ok(()) => return Ok(true),
+                    // A follower may lag, so the write counts as lost only at the deadline.
+                    Err(Error::Violation(lost)) => (lost.to_string(), Some(lost)),
+                    Err(unreadable) => (unreadable.to_string(), None),
+                },
+            };
+            let deadline = run.episode.check_deadline(run.last_action, examined, &problem);
+            deadline.map(|()| false).map_err(|late: Violation| lost_write.unwrap_or(late).into())
+        })?;
+        self.timeline.print(format_args!("  recovered after {:.1?}", self.timeline.now() - self.last_action));
+        self.episode = Episode::default();
+        Ok(())
+    }
+
+    fn find_problem(&self) -> Option<String> {
+        let undo = self.pending_undo.first().map(|condition| format!("the {condition} cannot be undone"));
+        let outage = || (!self.is_served_since(self.last_action)).then(|| "the service is down".to_owned());
+        recovery::find_problem(self.cluster.topology, &self.statuses).or(undo).or_else(outage)
+    }
+
+    fn verify_writes(&self) -> Result<(), Error> {
+        let acknowledged = self.client.writes_since(Duration::ZERO).iter().map(|write| write.id).collect();
+        let service = self.cluster.workload.service;
+        let stored =
+            self.cluster.host(CLIENT_HOST).within(|| service.read_all())?.context("read the records")?;
+        writes::check_stored("the service", &acknowledged, &stored)?;
+        for &node in self.cluster.topology.nodes() {
+            let action = format!("read the cluster database on {node}");
+            let json = self.cluster.steadfast(node, "credential list --json").context(&action)?;
+            let credentials: Vec<Credential> = serde_json::from_str(&json).context(&action)?;
+            let stored: BTreeSet<_> = credentials.into_iter().map(|credential| credential.name).collect();
+            writes::check_stored(&format!("the cluster database on {node}"), &self.database_writes, &stored)?;
+            self.configurations.check(node, &self.cluster.steadfast(node, "export").context(&action)?)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn await_stable_state(&mut self) -> Result<(), Error> {
+        if self.active.is_empty() {
+            return self.await_recovery();
+        }
+        self.settle()?;
+        let deadline = self.timeline.now() + STABLE_TIMEOUT;
+        self.wait_until(|run| {
+            Ok(run.is_stable() || run.serving_since.is_none() || run.timeline.now() > deadline)
+        })
+    }
+
+    fn is_stable(&self) -> bool {
+        let has_lasted = |since: Duration| self.timeline.now() >= since.max(self.last_action) + STABLE_TIME;
+        self.serving_since.is_some_and(|since| self.active.is_empty() || has_lasted(since))
+    }
+
+    /// Powers `member` off as step `step`, and compares what happens with the forecast, if there is one.
+    pub(super) fn test_forecast(&mut self, step: u32, member: HostId) -> Result<(), Error> {
+        self.poll_statuses()?;
+        let forecast = self.read_forecast(member).filter(|_| self.is_stable()).zip(self.client.last_write());
+        let text =
+            forecast.as_ref().map_or_else(|| "none in this state".to_owned(), |(loss, _)| loss.to_string());
+        self.timeline.print(format_args!("step {step}: begin the power loss of {member}; forecast: {text}"));
+        let referee_time = self.referee.elapsed();
+        self.begin(step, Condition::PowerLoss(member))?;
+        let Some((forecast, before)) = forecast else { return Ok(()) };
+        let lost_at = self.timeline.now();
+        self.wait_until(|run| {
+            let seen = Observation {
+                lost_at,
+                now: run.timeline.now(),
+                before: &before.instance,
+                writes: &run.client.writes_since(lost_at),
+                address_outage: run.referee.since(referee_time).longest_outage(),
+            };
+            Ok(forecast::check(&forecast, &seen)?)
+        })?;
+        self.timeline.print("  the forecast was right");
+        self.confirmed_forecasts += 1;
+        Ok(())
+    }
+
+    fn read_forecast(&self, member: HostId) -> Option<Loss> {
+        let (leader, status) = self.leader()?;
+        let group = status.group(self.cluster.workload.group)?;
+        forecast::from_status(group, member).or_else(|| {
+            // Exit code 3 means that the plan has steps.
+            let command = format!("plan --json --if node:{member}=down || [ $? = 3 ]");
+            let plan: serde_json::Value =
+                serde_json::from_str(&self.cluster.steadfast(leader, &command).ok()?).ok()?;
+            Some(forecast::from_plan(group, member, plan["placement"][&group.name]["node"].as_str()))
+        })
+    }
+}

@@ -1,0 +1,224 @@
+//! The sequence of steps, as a pure function of the seed.
+//!
+//! Steps name hosts by role, because elections are not deterministic: a replay must hit the leader again,
+//! whichever node that is. A shorter schedule is a prefix of a longer one with the same seed.
+
+use std::mem::discriminant;
+use std::time::Duration;
+
+use lab::{Network, Protocol};
+
+use crate::condition::{Condition, Direction, Edit, Partition, Scope};
+use crate::topology::{HostId, MEMBERS};
+
+/// The probability, in percent, that the next step ends a condition, by the number of active conditions.
+const END_PERCENT: [u64; 4] = [0, 35, 60, 100];
+
+/// Pauses below, around and above the lease of the default profile (1.4 s).
+const PAUSES_MS: [u64; 8] = [0, 200, 700, 1_400, 2_000, 3_000, 4_000, 6_000];
+
+/// The share of steps, in percent, with [`Step::settle`].
+const SETTLE_PERCENT: u64 = 65;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// The node that served the client last.
+    Owner,
+    Leader,
+    /// A member that is neither owner nor leader.
+    Standby,
+    /// `n3`, which is the witness if there is one.
+    Third,
+}
+
+impl Role {
+    /// The candidate with this role, or else another candidate.
+    pub(crate) fn resolve(self, owner: HostId, leader: HostId, candidates: &[HostId]) -> Option<HostId> {
+        candidates.iter().copied().min_by_key(|&host| match self {
+            Self::Owner => (host != owner, false),
+            Self::Leader => (host != leader, false),
+            Self::Standby => (host == owner, host == leader),
+            Self::Third => (host != MEMBERS[2], false),
+        })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Begin(Condition<Role>),
+    /// Begins a power loss in a stable state, and compares what happens with the forecast.
+    TestForecast(Role),
+    /// Ends the condition that the step with this number began.
+    End(u32),
+    KillService,
+    KillDaemon(Role),
+    RestartDaemon(Role),
+    Reboot(Role),
+    MoveGroup(Role),
+    /// Powers a member off, evicts it, erases its disk, and joins it again under the same name.
+    Replace(Role),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Step {
+    /// From 1.
+    pub(crate) number: u32,
+    pub(crate) action: Action,
+    /// The minimum time until the next step.
+    pub(crate) pause: Duration,
+    /// Whether the next step waits for what the cluster owes in this state: recovery, service, or an alarm.
+    /// Otherwise it hits the cluster in the middle of its reaction.
+    pub(crate) settle: bool,
+}
+
+/// The first `count` steps for `seed`. Conditions may still be active after the last one.
+pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
+    let mut random = Random(seed);
+    let mut active: Vec<(u32, Condition<Role>)> = Vec::new();
+    let step = |number| {
+        let action = if random.below(100) < END_PERCENT[active.len()] {
+            Action::End(active.remove(random.index(active.len())).0)
+        } else {
+            loop {
+                match random.action() {
+                    Action::Begin(new) if active.iter().any(|(_, old)| conflicts(old, &new)) => {}
+                    action => break action,
+                }
+            }
+        };
+        match action {
+            Action::Begin(condition) => active.push((number, condition)),
+            Action::TestForecast(role) => active.push((number, Condition::PowerLoss(role))),
+            _ => {}
+        }
+        let pause = Duration::from_millis(random.pick(&PAUSES_MS));
+        Step { number, action, pause, settle: random.below(100) < SETTLE_PERCENT }
+    };
+    (1..=count).map(step).collect()
+}
+
+/// Whether ending one of the two conditions could end the other too.
+fn conflicts(first: &Condition<Role>, second: &Condition<Role>) -> bool {
+    match first {
+        Condition::PowerLoss(_) | Condition::Partition(_) => false,
+        Condition::Edit(_) => first == second,
+        _ => discriminant(first) == discriminant(second),
+    }
+}
+
+/// SplitMix64. A library's generator may change between versions, and recorded seeds with it.
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed ^ (mixed >> 31)) % bound
+    }
+
+    fn index(&mut self, len: usize) -> usize {
+        self.below(len as u64) as usize
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.index(choices.len())]
+    }
+
+    fn role(&mut self) -> Role {
+        use Role::{Leader, Owner, Standby, Third};
+        self.pick(&[Owner, Owner, Owner, Leader, Leader, Standby, Standby, Third])
+    }
+
+    fn action(&mut self) -> Action {
+        use Edit::{ExtraGroup, ExtraProcess, FailingProcess, MissingDisk};
+        let role = self.role();
+        let condition = match self.below(100) {
+            0..7 => return Action::KillService,
+            7..13 => return Action::KillDaemon(role),
+            13..17 => return Action::RestartDaemon(role),
+            17..22 => return Action::Reboot(role),
+            22..27 => return Action::MoveGroup(role),
+            27..31 => return Action::Replace(role),
+            31..41 => return Action::TestForecast(role),
+            41..47 => Condition::PowerLoss(role),
+            47..51 => Condition::HostFrozen(role),
+            51..54 => Condition::DaemonFrozen(role),
+            54..72 => Condition::Partition(self.partition(role)),
+            72..76 => {
+                Condition::CarrierLoss(role, self.pick(&[Network::First, Network::First, Network::Second]))
+            }
+            76..80 => Condition::FullDisk(role),
+            80..85 => Condition::Drain(role),
+            85..90 => Condition::Maintenance(self.pick(&[Scope::Cluster, Scope::Group])),
+            _ => Condition::Edit(self.pick(&[
+                MissingDisk,
+                MissingDisk,
+                FailingProcess,
+                ExtraProcess,
+                ExtraGroup,
+            ])),
+        };
+        Action::Begin(condition)
+    }
+
+    fn partition(&mut self, host: Role) -> Partition<Role> {
+        Partition {
+            host,
+            peer: self.pick(&[None, None, Some(Role::Leader), Some(Role::Leader), Some(Role::Standby)]),
+            direction: self.pick(&[Direction::Both, Direction::Inbound, Direction::Outbound]),
+            protocol: self.pick(&[None, None, Some(Protocol::Tcp), Some(Protocol::Udp)]),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn a_seed_determines_the_steps_whatever_their_number() {
+        assert_eq!(generate(1, 40), generate(1, 100)[..40]);
+        assert_ne!(generate(1, 40), generate(2, 40));
+    }
+
+    #[test]
+    fn conditions_overlap_up_to_a_limit_and_end_once() {
+        for seed in 0..50 {
+            let (mut active, mut most) = (BTreeSet::new(), 0);
+            for step in generate(seed, 200) {
+                match step.action {
+                    Action::Begin(_) | Action::TestForecast(_) => assert!(active.insert(step.number)),
+                    Action::End(number) => assert!(active.remove(&number), "seed {seed}: {step:?}"),
+                    _ => {}
+                }
+                most = most.max(active.len());
+            }
+            assert_eq!(most, END_PERCENT.len() - 1, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn every_kind_of_step_occurs() {
+        let steps = format!("{:?}", generate(0, 1_000));
+        let kinds = "KillService KillDaemon RestartDaemon Reboot MoveGroup Replace TestForecast PowerLoss HostFrozen \
+                     DaemonFrozen Inbound Outbound Both Tcp Udp CarrierLoss FullDisk Drain Maintenance(Cluster) \
+                     Maintenance(Group) MissingDisk FailingProcess ExtraProcess ExtraGroup";
+        for kind in kinds.split(' ') {
+            assert!(steps.contains(kind), "{kind}");
+        }
+    }
+
+    #[test]
+    fn a_role_falls_back_to_another_candidate() {
+        let [n1, n2, n3] = MEMBERS;
+        let resolve = |role: Role, candidates: &[HostId]| role.resolve(n2, n1, candidates);
+        let roles = [Role::Owner, Role::Leader, Role::Standby, Role::Third];
+        assert_eq!(roles.map(|role| resolve(role, &MEMBERS)), [n2, n1, n3, n3].map(Some));
+        assert_eq!(resolve(Role::Standby, &[n1, n2]), Some(n1));
+        assert_eq!(resolve(Role::Owner, &[n3]), Some(n3));
+        assert_eq!(resolve(Role::Owner, &[]), None);
+    }
+}

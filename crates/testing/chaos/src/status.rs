@@ -1,0 +1,179 @@
+//! The part of `steadfast status --json` that the oracles read.
+//!
+//! These are not the types of the crate `api`: the test reads the output as a script would, from any release.
+
+use std::fmt;
+
+use serde::Deserialize;
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Status {
+    pub(crate) node: String,
+    pub(crate) leader: Option<String>,
+    pub(crate) revision: u64,
+    pub(crate) standing: Standing,
+    pub(crate) quorum: Quorum,
+    pub(crate) nodes: Vec<NodeStatus>,
+    pub(crate) groups: Vec<GroupStatus>,
+    pub(crate) alarms: Vec<Alarm>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Standing {
+    pub(crate) phase: String,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Quorum {
+    pub(crate) has: bool,
+    pub(crate) votes: usize,
+    pub(crate) present: usize,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct NodeStatus {
+    pub(crate) name: String,
+    pub(crate) state: String,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct GroupStatus {
+    pub(crate) name: String,
+    pub(crate) state: String,
+    pub(crate) owner: Option<String>,
+    pub(crate) reason: String,
+    pub(crate) degraded: Option<String>,
+    /// Absent in programs that predate the forecast.
+    pub(crate) protection: Option<Protection>,
+    pub(crate) if_lost: Option<IfLost>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Protection {
+    pub(crate) state: String,
+    pub(crate) reason: String,
+    /// Only the nodes whose loss affects the group.
+    #[serde(default)]
+    pub(crate) losses: Vec<Loss>,
+}
+
+/// The forecast for one group if `node` is lost.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(crate) struct Loss {
+    pub(crate) node: String,
+    pub(crate) outcome: Outcome,
+    pub(crate) successor: Option<String>,
+    pub(crate) after_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Outcome {
+    Takeover,
+    Continues,
+    Interrupted,
+    Down,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct IfLost {
+    pub(crate) after_ms: Option<u64>,
+    pub(crate) reason: String,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Alarm {
+    pub(crate) event: u32,
+    pub(crate) node: String,
+    pub(crate) text: String,
+}
+
+impl Status {
+    /// Whether the responding node is a member that has quorum.
+    pub(crate) fn is_quorate(&self) -> bool {
+        self.quorum.has && self.standing.phase == "member"
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.is_quorate() && self.leader.as_ref() == Some(&self.node)
+    }
+
+    pub(crate) fn group(&self, name: &str) -> Option<&GroupStatus> {
+        self.groups.iter().find(|group| group.name == name)
+    }
+}
+
+impl GroupStatus {
+    /// Why the group would not survive the loss of a node, if it is meant to and would not.
+    pub(crate) fn unprotected_reason(&self) -> Option<&str> {
+        match (&self.protection, &self.if_lost) {
+            (Some(protection), _) => (protection.state == "unprotected").then_some(&protection.reason),
+            (None, Some(if_lost)) => if_lost.after_ms.is_none().then_some(&if_lost.reason),
+            (None, None) => None,
+        }
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (phase, leader) = (&self.standing.phase, self.leader.as_deref().unwrap_or("none"));
+        write!(f, "{phase}, leader {leader}, {} of {} votes", self.quorum.present, self.quorum.votes)?;
+        for node in &self.nodes {
+            write!(f, ", {} {}", node.name, node.state)?;
+        }
+        for group in &self.groups {
+            let owner = group.owner.as_deref().unwrap_or("no node");
+            write!(f, "\n    group {} is {} on {owner}: {}", group.name, group.state, group.reason)?;
+            if let Some(protection) = &group.protection {
+                write!(f, "; {}: {}", protection.state, protection.reason)?;
+            }
+        }
+        self.alarms.iter().try_for_each(|alarm| write!(f, "\n    {alarm}"))
+    }
+}
+
+impl fmt::Display for Alarm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "alarm {} for {}: {}", self.event, self.node, self.text)
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.outcome {
+            Outcome::Takeover => "takeover",
+            Outcome::Continues => "no interruption",
+            Outcome::Interrupted => "interruption, then service",
+            Outcome::Down => "the group stays down",
+        })?;
+        self.successor.iter().try_for_each(|successor| write!(f, " by {successor}"))?;
+        self.after_ms.iter().try_for_each(|after_ms| write!(f, " after {after_ms} ms"))
+    }
+}
+
+#[cfg(test)]
+impl Status {
+    /// What `node` reports in a healthy cluster of three nodes, in which `n1` leads and `n2` runs `web`.
+    pub(crate) fn healthy(node: &str) -> Self {
+        let nodes = ["n1", "n2", "n3"].map(|name| serde_json::json!({"name": name, "state": "up"}));
+        let loss =
+            serde_json::json!({"node": "n2", "outcome": "takeover", "successor": "n3", "after_ms": 1450});
+        let status = serde_json::json!({
+            "node": node, "leader": "n1", "revision": 9, "standing": {"phase": "member"},
+            "quorum": {"has": true, "votes": 3, "present": 3}, "nodes": nodes, "alarms": [],
+            "groups": [{"name": "web", "state": "online", "owner": "n2", "reason": "",
+                        "protection": {"state": "protected", "reason": "", "losses": [loss]}}],
+        });
+        serde_json::from_value(status).unwrap()
+    }
+
+    pub(crate) fn with_alarm(mut self, text: &str) -> Self {
+        self.alarms.push(Alarm { event: 1, node: "n2".to_owned(), text: text.to_owned() });
+        self
+    }
+
+    pub(crate) fn without_protection(mut self) -> Self {
+        self.groups[0].protection.as_mut().unwrap().state = "unprotected".to_owned();
+        self
+    }
+}
