@@ -307,6 +307,15 @@ fn a_version_is_spoken_once_every_member_speaks_it_and_one_of_them_no_older_one(
     assert!(stage.state.speaks(2) && !stage.state.speaks(3));
 }
 
+#[test]
+fn the_record_of_a_vote_place_does_not_depend_on_the_software_that_applies_it() {
+    let mut stage = Stage::default();
+    stage.run("form shop n1 at 1 protocol 2-3");
+    stage.run("place dir:/mnt/nas/votes record aa");
+    let protocols: Vec<_> = stage.state.witnesses.values().map(|place| place.protocol).collect();
+    assert_eq!(protocols, [ProtocolRange { min: 2, max: 2 }]);
+}
+
 mod chance {
     //! Commands drawn by chance, and what must hold of every state.
 

@@ -3,7 +3,15 @@
 use crate::node::Node;
 use crate::reconcile::own_record;
 use api::{Problem, ProblemKind, Upgraded};
-use model::stored::{Actor, ClusterState, PROTOCOL, ProtocolRange};
+use model::NodeId;
+use model::stored::{Actor, ClusterState, NodeRecord, PROTOCOL, ProtocolRange};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A witness greets each node every 5 s, and the leader then records its version.
+const WITNESS_RECORD_TIMEOUT: Duration = Duration::from_secs(10);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raises the version in force to the newest that every member speaks. Changes nothing where that is in force.
 ///
@@ -17,7 +25,8 @@ pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
         let text = format!("the cluster speaks protocol {before} already: there is nothing to upgrade");
         return Ok(done(state.revision.0, before, text));
     }
-    let version = newest_of_all(&state)?;
+    wait_for_witness_record(node, before).await;
+    let version = newest_common_protocol(&node.state())?;
     // This node begins; the others follow in their own records.
     let spoken = ProtocolRange { min: version, ..PROTOCOL };
     let written = node.write(actor, own_record(node, id, spoken)).await?;
@@ -26,22 +35,75 @@ pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
     Ok(done(written.revision.0, version, text))
 }
 
-/// The newest version that every member and this software speak, if it is newer than the one in force.
-fn newest_of_all(state: &ClusterState) -> Result<u32, Problem> {
+/// Waits for the record of a witness that is up and may have been upgraded since the leader last heard from it.
+async fn wait_for_witness_record(node: &Node, in_force: u32) {
+    let is_pending = |(id, record): (&NodeId, &NodeRecord)| {
+        let greeted_as_old = || {
+            let hello = node.witness_hello.borrow();
+            hello.as_ref().is_some_and(|hello| hello.node == *id && hello.protocol.max <= in_force)
+        };
+        record.place.is_none() && record.protocol.max <= in_force && node.is_up(*id) && !greeted_as_old()
+    };
+    let deadline = Instant::now() + WITNESS_RECORD_TIMEOUT;
+    while node.state().witnesses.iter().any(is_pending) && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The newest protocol that this software, every node and the witness speak, if it is newer than the one in force.
+///
+/// The witness counts because the nodes refuse it once it is outdated, and two nodes would lose their third vote. A vote
+/// place runs no software.
+fn newest_common_protocol(state: &ClusterState) -> Result<u32, Problem> {
     let before = state.version();
-    let behind = state.nodes.values().filter(|member| member.protocol.max <= before);
-    let behind: Vec<&str> = behind.map(|member| member.name.as_str()).collect();
-    let Some(first) = behind.first() else {
-        let newest = state.nodes.values().map(|member| member.protocol.max).min();
+    let programs = || state.members().filter(|(_, member)| member.place.is_none());
+    let behind: Vec<_> = programs().filter(|(_, member)| member.protocol.max <= before).collect();
+    let Some((first_id, first)) = behind.first() else {
+        let newest = programs().map(|(_, member)| member.protocol.max).min();
         return Ok(newest.unwrap_or(before).min(PROTOCOL.max));
     };
+    let names: Vec<&str> = behind.iter().map(|(_, member)| member.name.as_str()).collect();
     let text = format!(
-        "the cluster stays at protocol {before}: {} must be upgraded first, and started anew",
-        behind.join(", ")
+        "the cluster stays at protocol {before}: {} must be upgraded first, and restarted",
+        names.join(", ")
     );
+    let unit = if state.witnesses.contains_key(first_id) { "steadfast-witness" } else { "steadfast" };
     let next = format!(
-        "on {first}: install this version of Steadfast, then `systemctl restart steadfast`; when all are done: \
-         steadfast cluster upgrade"
+        "on {}: install this version of Steadfast, then `systemctl restart {unit}`; when all are done: \
+         steadfast cluster upgrade",
+        first.name
     );
     Err(Problem::new(ProblemKind::Conflict, text).next(next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn member(name: &str, max: u32) -> NodeRecord {
+        let record = json!({
+            "name": name, "endpoints": [], "certificate": name, "protocol": { "min": 2, "max": max },
+            "software": "1", "joined": model::Timestamp::default(), "confirmed": true,
+        });
+        serde_json::from_value(record).unwrap()
+    }
+
+    fn pair_with(third: NodeRecord) -> ClusterState {
+        let nodes = [(NodeId(1), member("n1", 3)), (NodeId(2), member("n2", 3))].into();
+        ClusterState { nodes, witnesses: [(NodeId(3), third)].into(), ..ClusterState::default() }
+    }
+
+    #[test]
+    fn an_outdated_witness_blocks_the_upgrade_and_a_vote_place_does_not() {
+        assert_eq!(newest_common_protocol(&pair_with(member("w1", 3))).unwrap(), 3);
+        let refused = newest_common_protocol(&pair_with(member("w1", 2))).unwrap_err();
+        assert!(refused.message.contains("w1 must be upgraded first"), "{refused:?}");
+        assert!(refused.next.unwrap().contains("systemctl restart steadfast-witness"));
+
+        let (at, record) = ("dir:/votes".to_owned(), String::new());
+        let place = Some(model::stored::VotePlace { at, credentials: None, record, number: 1 });
+        let state = pair_with(NodeRecord { place, ..member("third-vote", 2) });
+        assert_eq!(newest_common_protocol(&state).unwrap(), 3);
+    }
 }

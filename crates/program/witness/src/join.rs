@@ -5,7 +5,7 @@ use crate::seat::{Seat, Welcome};
 use api::{JoinCommand, JoinDone, Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use model::stored::{Identity, JoinRequest, JoinToken, PROTOCOL, SoftwareVersion};
+use model::stored::{Identity, JoinRequest, JoinToken, PROTOCOL, ProtocolRange, SoftwareVersion};
 use model::{Endpoint, Secret};
 use node_data::{DataDir, clock, identity};
 use node_runtime::enter::refusal;
@@ -19,6 +19,9 @@ use tokio::time::Instant;
 
 /// How long the cluster may take to make the witness a full member.
 const COMPLETE: Duration = Duration::from_secs(60);
+
+/// Witnesses exist since protocol 2. A witness can join a cluster that has not been upgraded to the newest protocol.
+const WITNESS_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, ..PROTOCOL };
 
 /// Joins the cluster of the node at the given address; returns when the witness has the cluster's log.
 pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Result<JoinDone, Problem> {
@@ -36,7 +39,7 @@ pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Resul
         endpoints: witness.config.endpoints.clone(),
         certificate_request: authority::request(key, name)
             .map_err(|error| internal("the certificate request cannot be made", &error))?,
-        protocol: PROTOCOL.newest(),
+        protocol: WITNESS_PROTOCOL,
         software: SoftwareVersion::current(),
         witness: true,
     };

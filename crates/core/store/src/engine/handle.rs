@@ -150,7 +150,7 @@ impl<R: AsyncRuntime> Engine<R> {
         hooks: Arc<dyn LeaseHooks>,
     ) -> Result<Self, StartError> {
         let (is_witness, elects) = (store.is_witness, !store.holds_elections);
-        let OpenStore { node, disk, mut log, snapshot, note, sealing, places, .. } = store;
+        let OpenStore { node, format, disk, mut log, snapshot, note, sealing, places, .. } = store;
         let config = settings.config(elects).map_err(|error| StartError::Timers(error.to_string()))?;
         executor
             .run(Box::pin(committer::run(Arc::clone(&disk), Arc::clone(&executor))))
@@ -163,6 +163,7 @@ impl<R: AsyncRuntime> Engine<R> {
         let (readers, states) = <WatchOf<Types<R>> as Watch>::channel(known.unwrap_or_default());
         let fetched = is_witness.then(Newest::default);
         let machine = MachineStore::<R>::new(node, Arc::clone(&disk), snapshot, readers, sink)
+            .with_format(format)
             .sealed_with(sealing.clone(), fetched.clone());
         let logs = LogStore::new(Arc::clone(&disk), log, acknowledged, sealing.clone());
         let audience = Audience { sealing, is_witness, states: states.clone() };

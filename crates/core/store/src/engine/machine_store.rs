@@ -56,7 +56,7 @@ impl AppliedState {
 /// The state machine of one node.
 pub(crate) struct MachineStore<R: AsyncRuntime> {
     node: NodeId,
-    /// What the file says of itself, as far as this start has written it.
+    /// The format marker of the file.
     format: u32,
     state: SnapshotData,
     applied: Option<LogId>,
@@ -94,6 +94,11 @@ impl<R: AsyncRuntime> MachineStore<R> {
             sealing: Sealing::default(),
             fetched: None,
         }
+    }
+
+    /// Sets the format that the file is marked with, so that replaying older entries does not lower the marker.
+    pub(crate) fn with_format(self, format: u32) -> Self {
+        Self { format, ..self }
     }
 
     /// Shares the key of what is sealed. `fetched` is a witness's.

@@ -145,6 +145,7 @@ const REPAIR: &str = "restore it from a backup, or have this node rejoin: `stead
 /// A database that was checked and opened, ready to be started.
 pub struct OpenStore {
     pub(super) node: NodeId,
+    pub(super) format: u32,
     pub(super) disk: Arc<Disk>,
     pub(super) log: Log,
     pub(super) snapshot: Option<(SnapshotMeta, SnapshotData)>,
@@ -190,6 +191,7 @@ impl OpenStore {
 
 /// The contents of the records.
 pub(super) struct Loaded {
+    pub(super) format: u32,
     pub(super) log: Log,
     pub(super) snapshot: Option<(SnapshotMeta, SnapshotData)>,
     pub(super) sealing: Sealing,
@@ -226,7 +228,7 @@ pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<Ope
 /// [`OpenError`]; the storage was not written to.
 pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> Result<OpenStore, OpenError> {
     let bytes = read_whole(&backend, label)?;
-    let Loaded { log, snapshot, sealing, voters } = verify::verify(&bytes, node, label)?;
+    let Loaded { format, log, snapshot, sealing, voters } = verify::verify(&bytes, node, label)?;
     let io = |source| OpenError::Io { file: label.to_owned(), source };
     backend.write(0, &bytes).and_then(|()| backend.sync_data()).map_err(io)?;
     drop(bytes);
@@ -234,6 +236,7 @@ pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> 
     let disk = Arc::new(Disk::new(database));
     Ok(OpenStore {
         node,
+        format,
         disk,
         log,
         snapshot,

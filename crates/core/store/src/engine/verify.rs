@@ -88,7 +88,8 @@ fn load(database: &Database, node: NodeId, label: &str) -> Result<Loaded, OpenEr
     agree(last, purged, vote, committed, covered).map_err(bad)?;
     let of_snapshot = || snapshot.iter().flat_map(|(meta, _)| meta.last_membership.voter_ids()).collect();
     let voters = voters.unwrap_or_else(of_snapshot);
-    Ok(Loaded { log: Log { last, purged, vote, committed, ..Log::default() }, snapshot, sealing, voters })
+    let log = Log { last, purged, vote, committed, ..Log::default() };
+    Ok(Loaded { format: marker.format, log, snapshot, sealing, voters })
 }
 
 /// The last entry, and the voters that the log names last.

@@ -3,14 +3,18 @@
 use super::{Accepted, Asked, Verdict};
 use events::ThirdVoteSet;
 use model::stored::{
-    ClusterState, NodeIntent, NodeMeans, NodeRecord, PROTOCOL, ReadinessRecord, Rejection, SoftwareVersion,
-    VotePlace,
+    ClusterState, NodeIntent, NodeMeans, NodeRecord, ProtocolRange, ReadinessRecord, Rejection,
+    SoftwareVersion, VotePlace,
 };
 use model::{NodeId, NodeName};
 use std::collections::BTreeMap;
 
 /// The name by which people meet a place among the voters.
 const NAME: &str = "third-vote";
+
+/// Stored in the record of a place, which runs no software. It must not follow the version of this software: every
+/// release has to apply the command to the same state.
+const PLACE_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, max: 2 };
 
 /// Makes a place a voter, with a number of its own. A former place loses its vote.
 pub(super) fn set(state: &mut ClusterState, asked: &Asked, place: &VotePlace) -> Verdict {
@@ -37,7 +41,7 @@ pub(super) fn set(state: &mut ClusterState, asked: &Asked, place: &VotePlace) ->
         endpoints: Vec::new(),
         // Every member has one of its own; nobody can show this one.
         certificate: format!("record {}", place.record),
-        protocol: PROTOCOL.newest(),
+        protocol: PLACE_PROTOCOL,
         software: SoftwareVersion(String::new()),
         joined: asked.at,
         confirmed: true,

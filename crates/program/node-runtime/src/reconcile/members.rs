@@ -3,7 +3,7 @@
 use crate::node::{Node, TheEngine};
 use crate::third_vote;
 use membership::voters::{self, Member};
-use model::stored::{Actor, ClusterState, Command, SoftwareVersion};
+use model::stored::{Actor, ClusterState, Command, ProtocolRange, SoftwareVersion};
 use model::{NodeId, NodeName};
 use node_data::clock;
 use std::collections::BTreeSet;
@@ -71,14 +71,16 @@ async fn step(node: &Node, engine: &TheEngine, standing: &Standing, state: &Clus
 async fn record_witness(node: &Node, state: &ClusterState) {
     let Some(hello) = node.witness_hello.borrow().clone() else { return };
     let Some(record) = state.witnesses.get(&hello.node) else { return };
+    let protocol = ProtocolRange { max: hello.protocol.max, ..record.protocol };
     let same = record.endpoints == hello.endpoints
+        && record.protocol == protocol
         && record.software == hello.software
         && record.incarnation == Some(hello.incarnation);
     if !same {
         let command = Command::UpdateNode {
             node: hello.node,
             endpoints: hello.endpoints,
-            protocol: record.protocol,
+            protocol,
             software: hello.software,
             incarnation: hello.incarnation,
         };

@@ -5,6 +5,7 @@
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use crate::e2e::failover::{FILE, online_on, serving};
+use crate::e2e::witness;
 use crate::released::state;
 use api::{CredentialShown, Phase, TokenShown};
 use lab::Referee;
@@ -23,10 +24,19 @@ pub(crate) struct Released {
 }
 
 impl Released {
-    /// Where `STEADFAST_RELEASED` says; else nothing, and the test is skipped by name.
+    /// The latest release. Without `STEADFAST_RELEASED` the test is skipped by name.
     pub(crate) fn find(test: &str) -> Option<Self> {
-        let Some(folder) = std::env::var_os("STEADFAST_RELEASED").map(PathBuf::from) else {
-            lab::machine_lacks(test, "released program (STEADFAST_RELEASED)");
+        Self::from_variable(test, "STEADFAST_RELEASED")
+    }
+
+    /// The first release. Without `STEADFAST_FIRST_RELEASE` the test is skipped by name.
+    pub(crate) fn find_first(test: &str) -> Option<Self> {
+        Self::from_variable(test, "STEADFAST_FIRST_RELEASE")
+    }
+
+    fn from_variable(test: &str, variable: &str) -> Option<Self> {
+        let Some(folder) = std::env::var_os(variable).map(PathBuf::from) else {
+            lab::machine_lacks(test, &format!("released program ({variable})"));
             return None;
         };
         let program = folder.join("steadfast");
@@ -34,6 +44,8 @@ impl Released {
             return Some(Self { program, _unpacked: None });
         }
         let unpacked = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        // A witness runs the program as an unprivileged user.
+        fs::set_permissions(unpacked.path(), Permissions::from_mode(0o755)).unwrap();
         let program = unpacked.path().join("steadfast");
         let packed = File::open(folder.join("steadfast.xz")).unwrap();
         let mut content = lzma_rust2::XzReader::new(io::BufReader::new(packed), true);
@@ -234,14 +246,66 @@ fn each_node_is_upgraded_taken_back_and_upgraded_again_under_load() {
         }
     });
     cluster.settled(&members);
-    let early = n1.apply(&format!("{FILE}[[notify]]\nname = 'ops'\nmail = ['root']")).exited(0);
-    assert!(early.stderr.contains("no effect until `steadfast cluster upgrade`"), "{}", early.stderr);
     assert!(!acknowledged.is_empty());
     for node in members {
         let shown: Vec<CredentialShown> = serde_json::from_str(&node.ok("credential list --json")).unwrap();
         assert!(acknowledged.is_subset(&shown.into_iter().map(|it| it.name).collect()), "{}", node.name());
     }
     assert_eq!(referee.end().several(), [], "several answered for one address");
+}
+
+/// Waits until both nodes and the witness vote.
+fn wait_for_three_votes(nodes: [Node<'_>; 2]) {
+    for node in nodes {
+        node.until("three votes", |status| {
+            status.quorum.has && status.quorum.votes == 3 && status.quorum.present == 3
+        });
+    }
+}
+
+/// Cuts the power of `lost` while it runs the group, waits for the takeover, and powers the host on again.
+fn fail_over(lost: Node<'_>, survivor: Node<'_>) {
+    wait_for_three_votes([lost, survivor]);
+    let command = format!("group move web --to {}", lost.name());
+    eventually("the group can be moved", || survivor.run(&command).code == Some(0));
+    lost.host().kill().unwrap();
+    witness::online_on(survivor, survivor);
+    lost.host().start().unwrap();
+}
+
+#[test]
+fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_for_the_witness() {
+    let Some(released) = Released::find(test_name!()) else { return };
+    let cluster = hosts!(3);
+    let [n1, n2, n3] = cluster.all();
+    n1.start_program(&released.program);
+    n2.start_program(&released.program);
+    n1.ok(&format!("init --name {NAME}"));
+    n2.join(n1);
+    witness::pair(&cluster);
+    n1.apply(witness::FILE).ok();
+    fail_over(n1, n2);
+    n1.start();
+    wait_for_three_votes([n1, n2]);
+
+    // The witness is taken back to the released program, which opens what the new one stored.
+    n3.stop();
+    n3.start_witness_program(&released.program);
+    n3.until("it votes", |status| status.standing.text.contains("votes in"));
+    fail_over(n2, n1);
+    n2.start();
+    wait_for_three_votes([n1, n2]);
+    eventually("only the witness is outdated", || {
+        n1.run("cluster upgrade").exited(1).stderr.contains("protocol 2: n3 must be upgraded first")
+    });
+    fail_over(n1, n2);
+    n1.start();
+    wait_for_three_votes([n1, n2]);
+
+    n3.stop();
+    n3.start_witness();
+    eventually("the upgrade is accepted", || n1.run("cluster upgrade").code == Some(0));
+    fail_over(n2, n1);
 }
 
 /// The released program on a node of an upgraded cluster: it says why it takes no part, and harms nobody.

@@ -331,9 +331,9 @@ fn everything_runs_again_by_itself_and_nothing_is_interrupted_that_nobody_touche
     assert_eq!(live(&cluster, seed), Ok(()));
 }
 
-/// Ordinary life with the released program, which had three faults that today's does not have: the rule tells of each.
+/// Ordinary life with the first release, which had three faults that today's does not have: the rule tells of each.
 fn released_program_fails_after(test: &str, cluster: &Cluster, deed: Deed) {
-    let Some(released) = Released::find(test) else { return };
+    let Some(released) = Released::find_first(test) else { return };
     let program: &Path = &released.program;
     let [n1, n2, n3] = cluster.all();
     for node in [n1, n2, n3] {

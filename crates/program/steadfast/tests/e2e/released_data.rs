@@ -2,11 +2,12 @@
 
 // needs-packages: python3, resource-agents
 
-use crate::e2e::cluster::{Node, wait_for};
-use crate::released::{NODES, read, unpacked};
+use crate::e2e::cluster::{Cluster, Node, wait_for};
+use crate::e2e::failover::is_online_on;
+use crate::released::{NODES, PROTOCOL_1, PROTOCOL_2, PROTOCOL_2_WITH_WITNESS, read, unpacked};
 use api::{CredentialShown, NodeState, Status, TokenShown, Upgraded};
 use events::ClusterUpgraded;
-use model::stored::EventRecord;
+use model::stored::{EventRecord, PROTOCOL};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -50,11 +51,10 @@ fn reason<'s>(status: &'s Status, group: &str) -> &'s str {
     &status.groups.iter().find(|shown| shown.name == group).unwrap().reason
 }
 
-#[test]
-fn daemons_on_released_data_find_everything_again() {
-    let cluster = hosts!(3);
+/// Starts three daemons on released data, and compares their answers with the released ones.
+fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: &[&str]) {
     let nodes: [Node<'_>; 3] = cluster.all();
-    let released = unpacked();
+    let released = unpacked(archive);
     for (node, name) in nodes.iter().zip(NODES) {
         install(*node, released.path(), name);
         node.start();
@@ -78,7 +78,7 @@ fn daemons_on_released_data_find_everything_again() {
         assert!(tokens.iter().any(|token| token.node.as_deref() == Some("h9")), "{tokens:?}");
         let credentials: Vec<CredentialShown> =
             serde_json::from_str(&node.ok("credential list --json")).unwrap();
-        assert_eq!(credentials.into_iter().map(|shown| shown.name).collect::<Vec<_>>(), ["ci"]);
+        assert_eq!(credentials.into_iter().map(|shown| shown.name).collect::<Vec<_>>(), credential_names);
         let events = node.events("--limit 10000");
         for event in &told {
             assert!(events.contains(event), "{event:?}");
@@ -87,10 +87,51 @@ fn daemons_on_released_data_find_everything_again() {
 }
 
 #[test]
+fn daemons_on_data_of_protocol_1_find_everything_again() {
+    let cluster = hosts!(3);
+    assert_finds_everything(&cluster, PROTOCOL_1, &["ci"]);
+    let h1 = cluster.node(1);
+    let early = h1.apply(&format!("{}[[notify]]\nname = 'ops'\nmail = ['root']", h1.ok("export"))).exited(0);
+    assert!(early.stderr.contains("no effect until `steadfast cluster upgrade`"), "{}", early.stderr);
+}
+
+#[test]
+fn daemons_on_data_of_protocol_2_find_everything_again() {
+    let cluster = hosts!(3);
+    assert_finds_everything(&cluster, PROTOCOL_2, &["ci", "eyes"]);
+}
+
+#[test]
+fn two_nodes_and_a_witness_on_released_data_are_upgraded_and_fail_over() {
+    let cluster = hosts!(3);
+    let nodes @ [h1, h2, h3] = cluster.all();
+    let released = unpacked(PROTOCOL_2_WITH_WITNESS);
+    for (node, name) in nodes.iter().zip(NODES) {
+        install(*node, released.path(), name);
+    }
+    h1.start();
+    h2.start();
+    h3.start_witness();
+    let upgraded = wait_for("all members to report their protocol", || upgrade(h1));
+    assert_eq!((upgraded.before, upgraded.version), (2, PROTOCOL.max));
+    let now = h1.until("three votes", |status| status.quorum.votes == 3 && status.quorum.present == 3);
+    assert_eq!(lasting(&now), lasting(&read(released.path(), "status.json")));
+    is_online_on(h1, "web", "h2");
+    h2.host().kill().unwrap();
+    is_online_on(h1, "web", "h1");
+}
+
+/// The result of `cluster upgrade`, if it is accepted.
+fn upgrade(node: Node<'_>) -> Option<Upgraded> {
+    let ran = node.run("cluster upgrade --json");
+    (ran.code == Some(0)).then(|| serde_json::from_str(&ran.stdout).unwrap())
+}
+
+#[test]
 fn the_version_is_raised_once_every_member_speaks_it() {
     let cluster = hosts!(3);
     let nodes: [Node<'_>; 3] = cluster.all();
-    let released = unpacked();
+    let released = unpacked(PROTOCOL_1);
     for (node, name) in nodes.iter().zip(NODES) {
         install(*node, released.path(), name);
     }
@@ -102,15 +143,11 @@ fn the_version_is_raised_once_every_member_speaks_it() {
         ran.stderr.contains("stays at protocol 1: h3 must be upgraded first").then(|| ran.exited(1))
     });
     h3.start();
-    let upgrade = |node: Node<'_>| -> Option<Upgraded> {
-        let ran = node.run("cluster upgrade --json");
-        (ran.code == Some(0)).then(|| serde_json::from_str(&ran.stdout).unwrap())
-    };
     let first = wait_for("h3 to say what it speaks", || upgrade(h2));
-    assert_eq!((first.before, first.version), (1, 2));
+    assert_eq!((first.before, first.version), (1, PROTOCOL.max));
     wait_for("it to be in force already", || {
-        upgrade(h2).filter(|again| (again.before, again.version) == (2, 2))
+        upgrade(h2).filter(|again| (again.before, again.version) == (PROTOCOL.max, PROTOCOL.max))
     });
     let told = wait_for("h1 to tell it", || h1.events(&format!("--id {}", ClusterUpgraded::ENTRY.id)).pop());
-    assert_eq!(told.fields["version"], 2);
+    assert_eq!(told.fields["version"], PROTOCOL.max);
 }

@@ -6,7 +6,7 @@
 
 use api::Status;
 use events::Draft;
-use model::stored::{ClusterState, EventRecord, NodeIntent};
+use model::stored::{ClusterState, EventRecord, GroupRecord, NodeIntent, Role};
 use model::{GroupName, NodeId, Revision, Timestamp};
 use node_data::plan_record::Bounds;
 use node_data::{DataDir, EventLog, PlanRecord, identity};
@@ -21,16 +21,22 @@ use store::engine::{
 };
 use tempfile::TempDir;
 
-/// What the program of commit 8ddd5df stored: the cluster `bb` of `h1`, `h2` and `h3` after a power cut.
-const FIRST: &[u8] = include_bytes!("8ddd5df.tar.xz");
+/// Stored by commit 8ddd5df (protocol 1): the cluster `bb` of `h1`, `h2` and `h3` after a power cut.
+pub(crate) const PROTOCOL_1: &[u8] = include_bytes!("8ddd5df.tar.xz");
+
+/// The same cluster, stored by commit 00fff85 (protocol 2).
+pub(crate) const PROTOCOL_2: &[u8] = include_bytes!("00fff85.tar.xz");
+
+/// Stored by commit 00fff85: the nodes `h1` and `h2`, and their witness `h3`.
+pub(crate) const PROTOCOL_2_WITH_WITNESS: &[u8] = include_bytes!("00fff85-witness.tar.xz");
 
 /// The names of its nodes, by their numbers from 1 on.
 pub(crate) const NODES: [&str; 3] = ["h1", "h2", "h3"];
 
 /// The released data in a folder of its own.
-pub(crate) fn unpacked() -> TempDir {
+pub(crate) fn unpacked(archive: &[u8]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
-    tar::Archive::new(lzma_rust2::XzReader::new(FIRST, true)).unpack(folder.path()).unwrap();
+    tar::Archive::new(lzma_rust2::XzReader::new(archive, true)).unpack(folder.path()).unwrap();
     folder
 }
 
@@ -71,39 +77,50 @@ pub(crate) async fn state(data: &Path, node: NodeId) -> Arc<ClusterState> {
     state
 }
 
+fn group_of<'s>(state: &'s ClusterState, name: &str) -> &'s GroupRecord {
+    &state.groups[&name.parse::<GroupName>().unwrap()]
+}
+
 /// What a person can read in the released answers, of this state.
-fn assert_is_whole(state: &ClusterState, released: &Path) {
+fn assert_matches_status(state: &ClusterState, released: &Path) {
     let status: Status = read(released, "status.json");
-    let group_of = |name: &str| &state.groups[&name.parse::<GroupName>().unwrap()];
     assert_eq!(*state.declaration, *fs::read_to_string(released.join("export.toml")).unwrap());
     let nodes: Vec<_> = state.nodes.iter().map(|(id, node)| (id.0, node.name.to_string())).collect();
     let shown: Vec<_> = status.nodes.iter().map(|node| (node.id, node.name.clone())).collect();
     assert_eq!(nodes, shown);
-    let generations: Vec<_> = status.groups.iter().map(|group| group_of(&group.name).generation.0).collect();
+    // The status shows the generation of a clone's newest instance.
+    let generation = |record: &GroupRecord| {
+        record.copies.values().map(|it| it.generation).max().unwrap_or(record.generation)
+    };
+    let generations: Vec<_> =
+        status.groups.iter().map(|group| generation(group_of(state, &group.name)).0).collect();
     assert_eq!(generations, status.groups.iter().map(|group| group.generation).collect::<Vec<_>>());
+}
 
+/// What the administrator did in the clusters of three nodes, in both releases.
+fn assert_has_common_changes(state: &ClusterState) {
     assert_eq!(state.nodes[&NodeId(3)].intent, NodeIntent::Draining);
-    assert!(group_of("batch").wanted_offline && group_of("everywhere").maintenance);
-    let [failure] = group_of("web").failures.as_slice() else { panic!("{:?}", group_of("web")) };
-    assert_eq!(failure.reason, "its failure was initiated by root on h1");
+    assert!(group_of(state, "batch").wanted_offline && group_of(state, "everywhere").maintenance);
     let tokens: Vec<_> = state.tokens.values().map(|token| token.used.is_some()).collect();
     assert_eq!((tokens.len(), tokens.iter().filter(|used| **used).count()), (4, 2));
-    assert_eq!(state.credentials.keys().map(|name| name.as_str()).collect::<Vec<_>>(), ["ci"]);
     assert_eq!(state.signers.keys().collect::<Vec<_>>(), ["cluster"]);
     let [baseline] = state.baselines.as_slice() else { panic!("there is one baseline") };
     assert_eq!(baseline.signatures.len(), 1);
 }
 
-#[tokio::test]
-async fn released_data_is_read_whole() {
-    let released = unpacked();
+/// Opens all files of the first `nodes` nodes, and compares them with the released answers. Returns their states.
+async fn open_nodes(archive: &[u8], nodes: usize) -> Vec<Arc<ClusterState>> {
+    let released = unpacked(archive);
     let told: Vec<EventRecord> = read(released.path(), "events.json");
-    for (number, name) in (1..).zip(NODES) {
+    let mut states = Vec::new();
+    for (number, name) in (1..).zip(NODES).take(nodes) {
         let data = released.path().join(name).join("data");
         let dir = DataDir::take(&data).unwrap();
         let identity = identity::load(&dir).unwrap().unwrap();
         assert_eq!((identity.node, identity.node_name.as_str()), (NodeId(number), name));
-        assert_is_whole(&*state(&data, identity.node).await, released.path());
+        let state = state(&data, identity.node).await;
+        assert_matches_status(&state, released.path());
+        states.push(state);
 
         let log = EventLog::open(&data.join("events.redb"), identity.node_name.clone()).unwrap();
         let events = log.query(0, usize::MAX, |_| true).unwrap();
@@ -113,5 +130,40 @@ async fn released_data_is_read_whole() {
         let plans =
             PlanRecord::open(&data.join("plans.redb"), identity.node_name, Bounds::default(), log).unwrap();
         assert!(name != "h1" || !plans.latest(1).unwrap().is_empty(), "h1 has planned");
+    }
+    states
+}
+
+fn credentials(state: &ClusterState) -> Vec<(&str, Role)> {
+    state.credentials.iter().map(|(name, credential)| (name.as_str(), credential.role)).collect()
+}
+
+#[tokio::test]
+async fn data_of_protocol_1_is_read_whole() {
+    for state in open_nodes(PROTOCOL_1, 3).await {
+        assert_eq!(state.version(), 1);
+        assert_has_common_changes(&state);
+        let [failure] = group_of(&state, "web").failures.as_slice() else { panic!("one failure") };
+        assert_eq!(failure.reason, "its failure was initiated by root on h1");
+        assert_eq!(credentials(&state), [("ci", Role::Administrator)]);
+    }
+}
+
+#[tokio::test]
+async fn data_of_protocol_2_is_read_whole() {
+    for state in open_nodes(PROTOCOL_2, 3).await {
+        assert_eq!(state.version(), 2);
+        assert_has_common_changes(&state);
+        assert_eq!(credentials(&state), [("ci", Role::Administrator), ("eyes", Role::Viewer)]);
+        assert_eq!(state.attributes["season"], "high");
+        assert!(group_of(&state, "roles").copies[&NodeId(1)].primary);
+    }
+}
+
+#[tokio::test]
+async fn data_of_two_nodes_with_a_witness_is_read_whole() {
+    for state in open_nodes(PROTOCOL_2_WITH_WITNESS, 2).await {
+        let witness = &state.witnesses[&NodeId(3)];
+        assert_eq!((state.version(), witness.name.as_str(), witness.confirmed), (2, "h3", true));
     }
 }

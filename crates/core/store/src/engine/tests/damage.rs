@@ -1,12 +1,12 @@
 //! Damaged, cut and foreign files: refused by name and left as they were, or read as what they were.
 
-use super::support::{NODE, RecordedNotices, form, formed, start, token, write};
+use super::support::{NODE, RecordedNotices, form, formed, proposal, start, token, write};
 use crate::engine::open::{Marker, tables};
 use crate::engine::record::{self, Name};
 use crate::engine::types::{CommittedLeaderId, LogId, Vote};
 use crate::engine::{IfMissing, OpenError, OpenStore, open_file};
 use model::NodeId;
-use model::stored::PROTOCOL;
+use model::stored::{Command, PROTOCOL, ProtocolRange};
 use redb::{Database, ReadableTable};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -273,4 +273,32 @@ async fn a_founder_that_ended_between_its_first_entry_and_its_first_vote_goes_on
     engine.initialize().await.unwrap();
     write(&engine, form()).await;
     assert!(engine.state().cluster.is_some());
+}
+
+#[tokio::test]
+async fn the_format_marker_follows_the_protocol_in_force_and_is_never_lowered() {
+    let folder = TempDir::new().unwrap();
+    let (path, told) = (folder.path().join("cluster.db"), Arc::default());
+    let format = || open_file(&path, NODE, IfMissing::Refuse).unwrap().format;
+    let engine = formed(&path, &told).await;
+    let own = engine.state().nodes[&NODE].clone();
+    let upgrade = Command::UpdateNode {
+        node: NODE,
+        endpoints: own.endpoints,
+        protocol: ProtocolRange { min: 2, ..PROTOCOL },
+        software: own.software,
+        incarnation: model::Incarnation([1; 8]),
+    };
+    write(&engine, proposal(1, upgrade)).await;
+    engine.shutdown().await;
+    assert_eq!(format(), 2, "software of protocol 2 must still open the file");
+
+    // The file of a node that crashed after marking it, and before storing the commit index of the upgrade.
+    let database = Database::open(&path).unwrap();
+    let transaction = database.begin_write().unwrap();
+    put_record(&transaction, Name::Marker, &Marker { format: 3, node: NODE });
+    transaction.commit().unwrap();
+    drop(database);
+    start(&path, &told).await.shutdown().await;
+    assert_eq!(format(), 3);
 }

@@ -115,6 +115,11 @@ impl<'c> Node<'c> {
 
     /// Starts a witness instead, as a user without rights, and waits until it answers.
     pub(crate) fn start_witness(self) -> Daemon {
+        self.start_witness_program(Path::new(PROGRAM))
+    }
+
+    /// Starts another version of the witness, and waits until it answers.
+    pub(crate) fn start_witness_program(self, program: &Path) -> Daemon {
         let prepared = self
             .host
             .command("sh")
@@ -127,8 +132,8 @@ impl<'c> Node<'c> {
         assert!(prepared.unwrap().success());
         let user =
             ["--reuid=65534", "--regid=65534", "--clear-groups", "--no-new-privs", "--bounding-set=-all"];
-        let witness =
-            self.host.command("setpriv").args(user).args([PROGRAM, "--config", CONFIG, "witness", "run"]);
+        let arguments = [program.to_str().unwrap(), "--config", CONFIG, "witness", "run"];
+        let witness = self.host.command("setpriv").args(user).args(arguments);
         self.answering(witness)
     }
 
