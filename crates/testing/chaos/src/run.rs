@@ -126,6 +126,9 @@ impl<'a> Run<'a> {
         }
         // A replay that ends at a failed step must fail as well, so this comes before the causes are removed.
         self.settle()?;
+        if self.active.is_empty() {
+            return Ok(());
+        }
         while let Some((_, condition)) = self.active.pop_first() {
             self.timeline.print(format_args!("finally: end the {condition}"));
             self.end(condition)?;
