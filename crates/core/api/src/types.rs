@@ -8,6 +8,7 @@ mod events;
 mod plan;
 mod preview;
 mod problem;
+mod protection;
 mod resource_types;
 mod rollouts;
 mod status;
@@ -31,6 +32,7 @@ pub use events::{EventQuery, Events, Silent};
 pub use plan::{PlanInputs, PlanInputsQuery, PlanMade, PlanQuery, PlansMade, PlansQuery};
 pub use preview::{Destination, GroupEffect, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
+pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionState};
 pub use resource_types::{ParameterShown, TypeOnNode, TypeQuery, TypeShown, Types};
 pub use rollouts::{RolloutNode, RolloutRequest, RolloutShown, RolloutStarted};
 pub use status::{

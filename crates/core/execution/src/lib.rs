@@ -19,7 +19,7 @@
 //! Read next: [`order`], [`runner`], [`executor`].
 
 pub mod executor;
-pub mod expected_takeover;
+pub mod forecast;
 pub mod occupied;
 pub mod order;
 pub mod overview;

@@ -5,9 +5,10 @@
 //! will be by the plan, can be lost; what is down anyway is not counted.
 
 use crate::hypothesis::Hypothesis;
+use crate::impact::{Baseline, Impact};
 use crate::networks;
-use crate::view::{Standing, View};
-use crate::{Outcome, Plan, plan};
+use crate::view::{CopyView, Standing, State, Takeover, View};
+use crate::{Outcome, PlaceReport, Plan, plan};
 use model::GroupName;
 use model::desired::ClusterSpec;
 use serde::{Deserialize, Serialize};
@@ -43,7 +44,9 @@ pub struct Lost {
 pub fn failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     let up = view.nodes.iter().filter(|node| matches!(node.standing, Standing::Up | Standing::Paused));
     let up: Vec<_> = up.map(|node| &node.name).collect();
-    let nodes = up.iter().map(|name| Hypothesis::Node((*name).clone(), Standing::Down));
+    // A drained node runs nothing, but its vote may be needed.
+    let running = view.nodes.iter().filter(|node| node.standing.is_available());
+    let nodes = running.map(|node| Hypothesis::Node(node.name.clone(), Standing::Down));
     let resources = spec.groups.iter().flat_map(|group| {
         let failed =
             |name: &model::ResourceName| Hypothesis::Resource(Some(group.name.clone()), name.clone());
@@ -62,53 +65,49 @@ pub fn failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
 /// list is what happens at once.
 #[must_use]
 pub fn losses(spec: &ClusterSpec, view: &View, suppose: &[Vec<Hypothesis>]) -> Vec<Loss> {
-    let base = Base::new(spec, view);
-    suppose.iter().filter_map(|together| base.loss(together)).collect()
+    let baseline = Baseline::new(spec, view);
+    suppose.iter().filter_map(|together| loss(spec, &baseline, together)).collect()
 }
 
-/// The plan without a failure, which others are compared with.
-struct Base<'a> {
-    spec: &'a ClusterSpec,
-    settled: View,
-    online: BTreeSet<GroupName>,
+/// The loss of each failure domain that has a running node.
+#[must_use]
+pub fn domain_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
+    let running = view.nodes.iter().filter(|node| node.standing.is_available());
+    let domains: BTreeSet<_> = running.filter_map(|node| spec.failure_domain(&node.name)).collect();
+    domains.into_iter().map(|domain| Hypothesis::Domain(domain.clone())).collect()
 }
 
-impl<'a> Base<'a> {
-    fn new(spec: &'a ClusterSpec, view: &View) -> Self {
-        Self { spec, settled: settled(spec, view), online: online(&plan(spec, view)) }
-    }
-
-    /// What would be lost if all of this happened.
-    fn loss(&self, together: &[Hypothesis]) -> Option<Loss> {
-        let mut then = self.settled.clone();
-        for one in together {
-            one.apply(self.spec, &mut then).ok()?;
+/// What would be lost if all of these failures happened at once.
+fn loss(spec: &ClusterSpec, baseline: &Baseline<'_>, together: &[Hypothesis]) -> Option<Loss> {
+    let impacts = baseline.after(together)?.impacts;
+    let lost = |(group, impact): (GroupName, Impact)| match impact {
+        Impact::Down { reason } => Some(Lost { group, reason }),
+        Impact::Takeover { to, is_retry: true, .. } => {
+            Some(Lost { group, reason: format!("it would be tried on {to}, where it has failed repeatedly") })
         }
-        let after = plan(self.spec, &then);
-        let still = online(&after);
-        let is_lost = |group: &GroupName| self.online.contains(group) && !still.contains(group);
-        let lost = after.report.groups.iter().filter(|one| is_lost(&one.group));
-        let down: Vec<Lost> =
-            lost.map(|one| Lost { group: one.group.clone(), reason: one.reason.clone() }).collect();
-        let networks: Vec<&str> = together
-            .iter()
-            .filter_map(|one| match one {
-                Hypothesis::Network(text) => networks::named(&self.settled, text),
-                _ => None,
-            })
-            .collect();
-        let in_it = networks.iter().flat_map(|name| networks::addresses(self.spec, &self.settled, name));
-        let unreachable: Vec<Lost> = in_it
-            .filter(|(group, ..)| still.contains(group))
-            .map(|(group, resource, address)| Lost {
-                group: group.clone(),
-                reason: format!("whoever comes over that network does not reach {address} (`{resource}`)"),
-            })
-            .collect();
-        let leaves = networks.first().map(|name| networks::leaves(&self.settled, name));
-        let failures = together.iter().map(ToString::to_string).collect();
-        (!down.is_empty() || !unreachable.is_empty()).then_some(Loss { failures, down, unreachable, leaves })
-    }
+        _ => None,
+    };
+    let down: Vec<Lost> = impacts.into_iter().filter_map(lost).collect();
+    let networks: Vec<&str> = together
+        .iter()
+        .filter_map(|one| match one {
+            Hypothesis::Network(text) => networks::named(&baseline.view, text),
+            _ => None,
+        })
+        .collect();
+    let in_it = networks.iter().flat_map(|name| networks::addresses(spec, &baseline.view, name));
+    let unreachable: Vec<Lost> = in_it
+        .filter(|(group, ..)| {
+            baseline.serving.contains_key(group) && down.iter().all(|lost| lost.group != **group)
+        })
+        .map(|(group, resource, address)| Lost {
+            group: group.clone(),
+            reason: format!("whoever comes over that network does not reach {address} (`{resource}`)"),
+        })
+        .collect();
+    let leaves = networks.first().map(|name| networks::leaves(&baseline.view, name));
+    let failures = together.iter().map(ToString::to_string).collect();
+    (!down.is_empty() || !unreachable.is_empty()).then_some(Loss { failures, down, unreachable, leaves })
 }
 
 /// The groups that pairs of failures would leave down.
@@ -134,7 +133,7 @@ pub fn pairs(
     most: usize,
     tell: &mut dyn FnMut(usize),
 ) -> Pairs {
-    let base = Base::new(spec, view);
+    let baseline = Baseline::new(spec, view);
     let of = |loss: &Loss| loss.down.iter().map(|lost| lost.group.clone()).collect();
     let alone: BTreeMap<String, BTreeSet<GroupName>> =
         losses.iter().map(|loss| (loss.failures.concat(), of(loss))).collect();
@@ -153,7 +152,7 @@ pub fn pairs(
             tell(found.tried);
         }
         found.tried += 1;
-        let Some(mut loss) = base.loss(&pair.map(Clone::clone)) else { continue };
+        let Some(mut loss) = loss(spec, &baseline, &pair.map(Clone::clone)) else { continue };
         let does_alone = |lost: &Lost| {
             loss.failures.iter().any(|one| alone.get(one).is_some_and(|groups| groups.contains(&lost.group)))
         };
@@ -174,38 +173,63 @@ const TOLD_EVERY: usize = 100;
 /// The view after the plan that it leads to: what is to run runs.
 #[must_use]
 pub fn settled(spec: &ClusterSpec, view: &View) -> View {
-    let plan = plan(spec, view);
+    settled_by(spec, view, &plan(spec, view))
+}
+
+/// The view after a plan. An instance of a clone that has failed and does not run is not assumed to recover, and only a
+/// running instance keeps its promotion score.
+pub(crate) fn settled_by(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
     let mut then = view.clone();
     for report in plan.report.groups.iter().filter(|report| report.outcome != Outcome::Frozen) {
         let Some(group) = spec.group(&report.group) else { continue };
         let known = then.groups.entry(report.group.clone()).or_default();
         let before = std::mem::take(&mut known.copies);
-        known.copies = report
-            .places
-            .iter()
-            .map(|place| {
-                let was = before.iter().find(|copy| copy.node == place.node);
-                crate::CopyView {
-                    node: place.node.clone(),
-                    owned: true,
-                    takeover: crate::Takeover::Now,
-                    primary: place.primary,
-                    chosen: false,
-                    promotion: was.and_then(|copy| copy.promotion),
-                    resources: group
-                        .resources
-                        .iter()
-                        .map(|one| (one.name.clone(), crate::State::Online))
-                        .collect(),
-                }
+        let instance = |place: &PlaceReport| {
+            let running = before.iter().find(|copy| copy.node == place.node && copy.is_running(group));
+            let has_failed = known.failures.iter().any(|failure| failure.node == place.node);
+            (group.policy.clones.is_none() || running.is_some() || !has_failed).then(|| CopyView {
+                node: place.node.clone(),
+                owned: true,
+                takeover: Takeover::Now,
+                primary: place.primary,
+                chosen: false,
+                promotion: running.and_then(|copy| copy.promotion),
+                resources: group.resources.iter().map(|one| (one.name.clone(), State::Online)).collect(),
             })
-            .collect();
+        };
+        let copies = report.places.iter().filter_map(instance).collect();
+        known.copies = copies;
     }
     then
 }
 
-/// Groups that will be online after a plan.
-fn online(plan: &Plan) -> BTreeSet<GroupName> {
-    let placed = plan.report.groups.iter().filter(|report| !report.places.is_empty());
-    placed.map(|report| report.group.clone()).collect()
+/// As [`settled`], assuming that all instances that the plan starts report the same promotion score.
+#[must_use]
+pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
+    let mut then = settled(spec, view);
+    for group in spec.groups.iter().filter(|group| group.has_primaries()) {
+        let before = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
+        for copy in then.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.copies) {
+            if !before.iter().any(|was| was.node == copy.node && was.is_running(group)) {
+                copy.promotion = Some(0);
+            }
+        }
+    }
+    then
+}
+
+/// Each group in a chain that waits for another group's primary needs one more plan. Real configurations have two or three.
+const SETTLING_PLANS_MAX: usize = 64;
+
+/// The view once everything runs. Only a running instance can be promoted, so this takes several plans.
+#[must_use]
+pub fn fully_settled(spec: &ClusterSpec, mut view: View) -> View {
+    for _ in 0..SETTLING_PLANS_MAX {
+        let next = settled_with_scores(spec, &view);
+        if next == view {
+            break;
+        }
+        view = next;
+    }
+    view
 }

@@ -2,12 +2,12 @@
 //!
 //! Written as on the command line: `node:n1=down`, `resource:web/ip=failed` (or `resource:ip=failed`
 //! where only one group has an `ip`), `type:ip-address@n2=broken`, `network:2=down` (or, of a node on it,
-//! the address).
+//! the address), `domain:rack1=down`.
 
 use crate::networks;
 use crate::view::{Degree, Failure, NotReady, Standing, State, Takeover, View};
 use model::desired::ClusterSpec;
-use model::{GroupName, NodeName, ResourceName, TypeName};
+use model::{FailureDomain, GroupName, NodeName, ResourceName, TypeName};
 use std::fmt;
 use std::str::FromStr;
 
@@ -22,13 +22,15 @@ pub enum Hypothesis {
     Type(TypeName, NodeName),
     /// A network carries nothing: its name, or a node's address on it.
     Network(String),
+    /// All members in a failure domain are lost at once.
+    Domain(FailureDomain),
 }
 
 /// A text is no hypothesis.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` says nothing that could happen: expected `node:N=down` (or `drained`, `paused`), \
-     `resource:GROUP/NAME=failed`, `type:TYPE@NODE=broken` or `network:NAME=down`"
+     `resource:GROUP/NAME=failed`, `type:TYPE@NODE=broken`, `network:NAME=down` or `domain:NAME=down`"
 )]
 pub struct InvalidHypothesis(String);
 
@@ -41,6 +43,9 @@ pub enum UnknownSubject {
     /// No such network.
     #[error("there is no network `{0}`; {1}")]
     Network(String, String),
+    /// No such failure domain.
+    #[error("no node has `failure_domain = \"{0}\"`; `steadfast node list` shows the domains")]
+    Domain(FailureDomain),
     /// No such resource.
     #[error("no group has a resource `{0}`; `steadfast resource list` names them")]
     Resource(String),
@@ -61,6 +66,7 @@ impl FromStr for Hypothesis {
                 ("node", "paused") => Some(Self::Node(subject.parse().ok()?, Standing::Paused)),
                 ("node", "up") => Some(Self::Node(subject.parse().ok()?, Standing::Up)),
                 ("network", "down") => is_plain(subject).then(|| Self::Network(subject.to_owned())),
+                ("domain", "down") => Some(Self::Domain(subject.parse().ok()?)),
                 ("resource", "failed") => match subject.split_once('/') {
                     Some((group, name)) => {
                         Some(Self::Resource(Some(group.parse().ok()?), name.parse().ok()?))
@@ -89,6 +95,7 @@ impl fmt::Display for Hypothesis {
             Self::Resource(None, name) => write!(f, "resource:{name}=failed"),
             Self::Type(kind, node) => write!(f, "type:{kind}@{node}=broken"),
             Self::Network(name) => write!(f, "network:{name}=down"),
+            Self::Domain(name) => write!(f, "domain:{name}=down"),
         }
     }
 }
@@ -108,7 +115,14 @@ impl Hypothesis {
             }
             Self::Type(kind, node) => broken(spec, view, kind, node),
             Self::Network(name) => network(view, name),
+            Self::Domain(name) => domain(spec, view, name),
         }
+    }
+
+    /// For how many milliseconds this failure suspends quorum, if that is longer than a lease.
+    pub(crate) fn quorum_gap_ms(&self, view: &View) -> Option<u64> {
+        let Self::Node(name, Standing::Down) = self else { return None };
+        view.conditions.quorum_gaps_ms.get(name).copied()
     }
 }
 
@@ -135,30 +149,62 @@ fn network(view: &mut View, text: &str) -> Result<(), UnknownSubject> {
         };
         return Err(UnknownSubject::Network(text.to_owned(), there_are));
     };
-    networks::lose(view, &name);
+    disconnect(view, |view| networks::lose(view, &name));
     Ok(())
 }
 
-/// A node that goes down takes with it whatever it ran, once its leases have ended; what it may go on
-/// running for ever stays held, as it would.
+fn domain(spec: &ClusterSpec, view: &mut View, name: &FailureDomain) -> Result<(), UnknownSubject> {
+    let is_inside = |member: &NodeName| spec.failure_domain(member) == Some(name);
+    let lost: Vec<NodeName> = view.nodes.iter().map(|node| node.name.clone()).filter(is_inside).collect();
+    if view.conditions.tiebreaker.as_ref().is_some_and(is_inside) {
+        view.witness.clear();
+    } else if lost.is_empty() {
+        return Err(UnknownSubject::Domain(name.clone()));
+    }
+    disconnect(view, |view| networks::lose_nodes(view, &lost));
+    Ok(())
+}
+
 fn node(view: &mut View, name: &NodeName, standing: Standing) -> Result<(), UnknownSubject> {
     check_node_exists(view, name)?;
-    for node in view.nodes.iter_mut().filter(|node| node.name == *name && standing != Standing::Down) {
-        node.standing = standing;
+    if standing != Standing::Down {
+        view.nodes.iter_mut().filter(|node| node.name == *name).for_each(|node| node.standing = standing);
+        return Ok(());
     }
-    if standing == Standing::Down {
-        networks::lose_node(view, name);
-        for group in view.groups.values_mut() {
-            let kept = group.kept_if_lost.get(name);
-            for copy in group.copies.iter_mut().filter(|copy| copy.node == *name) {
-                if copy.takeover == Takeover::Now {
-                    copy.promotion = None;
-                    copy.takeover = kept.map_or(Takeover::Now, |why| Takeover::Never(why.clone()));
-                }
-            }
+    disconnect(view, |view| networks::lose_nodes(view, std::slice::from_ref(name)));
+    if view.conditions.quorum_gaps_ms.contains_key(name) {
+        // The survivors' leases end before quorum returns.
+        let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
+        for copy in copies.filter(|copy| copy.node != *name) {
+            copy.resources.clear();
         }
     }
     Ok(())
+}
+
+/// Applies a fault that takes nodes away from the cluster. Their groups become free when their takeover waits end, or
+/// only after a confirmation. That also holds for a node that is merely cut off: it cannot report that it has stopped.
+fn disconnect(view: &mut View, fault: impl FnOnce(&mut View)) {
+    let before: Vec<bool> = view.nodes.iter().map(|node| node.standing.is_available()).collect();
+    fault(view);
+    let has_quorum = view.nodes.iter().any(|node| node.standing.is_available());
+    let View { nodes, groups, conditions, now, .. } = view;
+    let gone = nodes.iter().zip(before).filter(|(node, was_available)| {
+        *was_available && (node.standing == Standing::Down || (has_quorum && !node.standing.is_available()))
+    });
+    for (node, _) in gone {
+        for (name, group) in groups.iter_mut() {
+            let Some(copy) = group.copies.iter_mut().find(|copy| copy.node == node.name) else { continue };
+            let wait_ms = conditions.takeover_waits_ms.get(name).and_then(|waits| waits.get(&node.name));
+            copy.promotion = None;
+            copy.takeover = match (group.kept_if_lost.get(&node.name), wait_ms) {
+                _ if copy.takeover != Takeover::Now => continue,
+                (Some(reason), _) => Takeover::Never(reason.clone()),
+                (None, Some(ms @ 1..)) => Takeover::At(now.unix_ms.saturating_add(*ms)),
+                (None, _) => Takeover::Now,
+            };
+        }
+    }
 }
 
 /// The group that a resource's name means.

@@ -12,18 +12,20 @@
 //! 3. `ordering`: the steps from here to there, and what each waits for.
 //! 4. `report`: why, in words and codes.
 //!
-//! Beside them: [`hypothesis`] changes a view to what would be if something happened, [`foresight`] asks
-//! that for everything that can fail, [`verdicts`] says what each node is to a group, [`check`] judges plans with code of its own, and [`answer`] is a plan as
-//! scripts read it.
+//! Beside them: [`hypothesis`] applies a failure to a view, [`impact`] compares the plans before and after it,
+//! [`foresight`] does that for everything that can fail, [`verdicts`] gives each node's role for a group, [`check`]
+//! verifies plans with independent code, and [`answer`] is a plan as JSON.
 //!
 //! Deliberately absent: carrying out. A plan is complete; whoever executes it decides nothing, and makes
 //! a new one as soon as anything is not as the plan assumed.
 
 pub mod answer;
 pub mod check;
+mod conditions;
 pub mod foresight;
 pub mod hypothesis;
 mod ids;
+pub mod impact;
 mod networks;
 mod now;
 mod ordering;
@@ -36,6 +38,7 @@ mod sequence;
 pub mod verdicts;
 mod view;
 
+pub use conditions::FailoverConditions;
 pub use plan::{Action, Plan, Step};
 pub use report::{Considered, GroupReport, Outcome, PlaceReport, Report};
 pub use view::{

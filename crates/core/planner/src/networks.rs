@@ -1,8 +1,8 @@
 //! The networks over which nodes reach each other, and the effect of losing one of them.
 //!
 //! The nodes speak over every network that they share. As long as they share another, the loss of one
-//! moves nothing. Whoever shares none with a majority has to stop what it runs. Beside two nodes, a witness counts for the
-//! majority of whoever hears it.
+//! moves nothing. Whoever shares none with a majority has to stop what it runs. A tiebreaker that votes counts for the
+//! majority of the nodes that reach it.
 //!
 //! Addresses of groups are another matter: whoever comes to one over the network that failed does not
 //! reach it any more, wherever the group is. That is told, and moves nothing either: it would be reached
@@ -39,11 +39,11 @@ pub(crate) fn lose(view: &mut View, name: &str) {
     }
 }
 
-/// Takes a node away. Where the others are no majority, they have to stop too. Without knowledge of the networks, as for
-/// a file alone, nobody is taken to be cut off.
-pub(crate) fn lose_node(view: &mut View, name: &NodeName) {
+/// Takes nodes away at once. If the others are no majority, they have to stop too. Without knowledge of the networks, as
+/// for a file alone, no node is assumed to be cut off.
+pub(crate) fn lose_nodes(view: &mut View, names: &[NodeName]) {
     let is_known = !votes_alone(view) && view.nodes.iter().any(|node| !node.networks.is_empty());
-    for node in view.nodes.iter_mut().filter(|node| node.name == *name) {
+    for node in view.nodes.iter_mut().filter(|node| names.contains(&node.name)) {
         node.standing = Standing::Down;
     }
     if is_known {
@@ -133,30 +133,42 @@ fn is_there(node: &NodeView) -> bool {
     crate::placement::is_there(node.standing)
 }
 
-/// Nodes that are a majority of all members and hear each other. Nobody, if there is no such majority.
+/// The nodes that keep quorum: a voter that reaches a majority of the votes, and all nodes that reach that voter. Empty if
+/// there is no such voter.
 fn majority(view: &View) -> BTreeSet<NodeName> {
-    let members = view.nodes.iter().filter(|node| node.standing != Standing::Joining).count();
-    let votes = members + usize::from(members == 2 && !view.witness.is_empty());
-    let mut left: Vec<&NodeView> = view.nodes.iter().filter(|node| is_there(node)).collect();
-    while let Some(first) = left.pop() {
-        let mut together = vec![first];
-        let mut next = 0;
-        while let Some(one) = together.get(next).copied() {
-            let hears = |other: &&NodeView| one.networks.keys().any(|name| other.networks.contains_key(name));
-            let (near, far): (Vec<_>, Vec<_>) = left.into_iter().partition(hears);
-            together.extend(near);
-            left = far;
-            next += 1;
-        }
-        let hears_witness = |one: &&NodeView| one.networks.keys().any(|name| view.witness.contains_key(name));
-        let witness = usize::from(votes > members && together.iter().any(hears_witness));
-        let has_majority = match &view.only_voter {
-            Some(voter) => together.iter().any(|node| node.name == *voter),
-            None => (together.len() + witness) * 2 > votes,
+    let conditions = &view.conditions;
+    let (voters, tiebreaker_votes) = electorate(view);
+    let votes = voters.len() + usize::from(tiebreaker_votes);
+    let available = || view.nodes.iter().filter(|node| is_there(node));
+    let followers_of = |leader: &NodeView| {
+        let reaches = |node: &&NodeView| {
+            let shares_network = node.networks.keys().any(|name| leader.networks.contains_key(name));
+            node.name == leader.name
+                || (shares_network && !conditions.is_link_broken(&leader.name, &node.name))
         };
-        if has_majority {
-            return together.into_iter().map(|node| node.name.clone()).collect();
-        }
+        let followers: BTreeSet<NodeName> =
+            available().filter(reaches).map(|node| node.name.clone()).collect();
+        let has_tiebreaker = tiebreaker_votes
+            && leader.networks.keys().any(|name| view.witness.contains_key(name))
+            && !conditions.without_tiebreaker.contains(&leader.name);
+        let present =
+            voters.iter().filter(|voter| followers.contains(**voter)).count() + usize::from(has_tiebreaker);
+        (present * 2 > votes).then_some(followers)
+    };
+    available().filter(|node| voters.contains(&node.name)).find_map(followers_of).unwrap_or_default()
+}
+
+/// The nodes that vote, and whether a tiebreaker does. Where the voters are unknown, all members vote, and a tiebreaker
+/// does if their number is even.
+fn electorate(view: &View) -> (BTreeSet<&NodeName>, bool) {
+    if !view.conditions.voters.is_empty() {
+        return (view.conditions.voters.iter().collect(), view.conditions.tiebreaker.is_some());
     }
-    BTreeSet::new()
+    if let Some(voter) = &view.only_voter {
+        return (BTreeSet::from([voter]), false);
+    }
+    let members = view.nodes.iter().filter(|node| node.standing != Standing::Joining);
+    let voters: BTreeSet<&NodeName> = members.map(|node| &node.name).collect();
+    let tiebreaker_votes = voters.len().is_multiple_of(2) && !view.witness.is_empty();
+    (voters, tiebreaker_votes)
 }

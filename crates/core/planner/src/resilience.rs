@@ -1,7 +1,8 @@
 //! The answer of `check`: every single failure, and pairs of them, with the groups that each would leave down.
 
 use crate::View;
-use crate::foresight::{Loss, Lost, failures, losses, pairs};
+use crate::foresight::{Loss, Lost, domain_failures, failures, losses, pairs};
+use crate::impact::Baseline;
 use model::desired::ClusterSpec;
 use serde::Serialize;
 
@@ -22,6 +23,10 @@ pub struct CheckResult {
     pub down_already: Vec<Lost>,
     /// What would leave a group down.
     pub losses: Vec<Loss>,
+    /// How many failure domains were tried.
+    pub domains_tried: usize,
+    /// The failure domains whose loss would leave a group down.
+    pub domain_losses: Vec<Loss>,
 }
 
 /// Tries every failure. `progress` is told how many of how many pairs were tried.
@@ -31,16 +36,18 @@ pub fn check_failures(
     with_pairs: bool,
     progress: &mut dyn FnMut(usize, usize),
 ) -> CheckResult {
-    let plan = crate::plan(spec, view);
-    let nowhere = plan.report.groups.iter().filter(|one| one.places.is_empty());
-    let down_already =
-        nowhere.map(|one| Lost { group: one.group.clone(), reason: one.reason.clone() }).collect();
+    let Baseline { serving, reasons, .. } = Baseline::new(spec, view);
+    let down = reasons.into_iter().filter(|(group, _)| !serving.contains_key(group));
+    let down_already = down.map(|(group, reason)| Lost { group, reason }).collect();
+    let domains: Vec<_> = domain_failures(spec, view).into_iter().map(|domain| vec![domain]).collect();
     let all = failures(spec, view);
     let each: Vec<_> = all.iter().map(|one| vec![one.clone()]).collect();
     let mut found = CheckResult {
         tried: all.len(),
         down_already,
         losses: losses(spec, view, &each),
+        domains_tried: domains.len(),
+        domain_losses: losses(spec, view, &domains),
         ..CheckResult::default()
     };
     if with_pairs {

@@ -1,9 +1,9 @@
 //! The part that every node could play for a group: for tables of groups and nodes.
 
-use crate::foresight::settled;
+use crate::explain;
 use crate::hypothesis::Hypothesis;
+use crate::impact::{Aftermath, Baseline, Impact};
 use crate::view::{Degree, NodeView, Standing, View};
-use crate::{Plan, explain, plan};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName};
 use serde::{Deserialize, Serialize};
@@ -50,16 +50,19 @@ pub enum Part {
 /// Each group costs a plan, and so does each node that has one of them.
 #[must_use]
 pub fn verdicts(spec: &ClusterSpec, view: &View, groups: &[GroupName]) -> Vec<GroupVerdicts> {
-    let calm = settled(spec, view);
-    let mut without: BTreeMap<NodeName, Option<Plan>> = BTreeMap::new();
+    let baseline = Baseline::new(spec, view);
+    let mut without: BTreeMap<NodeName, Option<Aftermath>> = BTreeMap::new();
     let mut of_group = |name: &GroupName| {
         let (group, report) = (spec.group(name)?, explain(spec, view, name)?);
         let has: Vec<&NodeName> = report.places.iter().map(|place| &place.node).collect();
         let successor = match has.as_slice() {
             [node] => {
-                let plan = without.entry((*node).clone()).or_insert_with(|| plan_without(spec, &calm, node));
-                let after = plan.as_ref().and_then(|plan| plan.report.group(name));
-                after.and_then(|after| after.places.first()).map(|place| place.node.clone())
+                let loss = || baseline.after(&[Hypothesis::Node((*node).clone(), Standing::Down)]);
+                let aftermath = without.entry((*node).clone()).or_insert_with(loss).as_ref();
+                match aftermath.and_then(|aftermath| aftermath.impacts.get(name)) {
+                    Some(Impact::Takeover { to, .. }) => Some(to.clone()),
+                    _ => None,
+                }
             }
             _ => None,
         };
@@ -81,12 +84,6 @@ pub fn verdicts(spec: &ClusterSpec, view: &View, groups: &[GroupName]) -> Vec<Gr
         Some(GroupVerdicts { group: name.clone(), nodes: view.nodes.iter().map(verdict).collect() })
     };
     groups.iter().filter_map(&mut of_group).collect()
-}
-
-fn plan_without(spec: &ClusterSpec, calm: &View, node: &NodeName) -> Option<Plan> {
-    let mut then = calm.clone();
-    Hypothesis::Node(node.clone(), Standing::Down).apply(spec, &mut then).ok()?;
-    Some(plan(spec, &then))
 }
 
 /// Why a node that is there is not ready for a group.

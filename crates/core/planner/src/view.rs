@@ -5,7 +5,8 @@
 //! membership and its monitors; a case file; the output of `status --json`) and can be written down, so
 //! that a plan can be made again from the same knowledge, years later if need be.
 
-use model::desired::{Date, Day};
+use crate::FailoverConditions;
+use model::desired::{Date, Day, GroupSpec, OnFail, ResourceSpec};
 use model::{GroupName, NodeName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -31,6 +32,9 @@ pub struct View {
     /// The node with the only vote, if there are other nodes: they go on for as long as they hear it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_voter: Option<NodeName>,
+    /// The conditions that a failover would meet. Only hypotheses read them.
+    #[serde(default, skip_serializing_if = "FailoverConditions::is_unknown")]
+    pub conditions: FailoverConditions,
 }
 
 /// A moment, with what the calendar says of it in the cluster's local time.
@@ -100,6 +104,12 @@ pub enum Standing {
 }
 
 impl Standing {
+    /// Whether the node is a full member with quorum, so that it can run groups and follow orders.
+    #[must_use]
+    pub fn is_available(self) -> bool {
+        crate::placement::is_there(self)
+    }
+
     /// The word that stands for it in files and messages.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -241,6 +251,19 @@ pub enum State {
 }
 
 impl CopyView {
+    /// Whether this instance runs every resource that the group needs.
+    #[must_use]
+    pub fn is_running(&self, group: &GroupSpec) -> bool {
+        let is_fine = |resource: &ResourceSpec| {
+            let (state, policy) = (self.resources.get(&resource.name), &resource.policy);
+            state.is_some_and(|state| state.serves())
+                || policy.optional
+                || policy.unmanaged
+                || (policy.on_fail == OnFail::Ignore && state == Some(&State::Failed))
+        };
+        (self.owned || !self.resources.is_empty()) && group.resources.iter().all(is_fine)
+    }
+
     /// Whether it is primary, or may just be becoming it.
     #[must_use]
     pub fn may_be_primary(&self) -> bool {

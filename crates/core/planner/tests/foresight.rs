@@ -73,6 +73,7 @@ fn hypotheses_read_as_they_are_written() {
         "type:ip-address@n2=broken",
         "type:ocf:heartbeat:IPaddr2@n2=broken",
         "network:2=down",
+        "domain:rack1=down",
         "network:10.0.0.1=down",
         "network:fd00::1=down",
     ] {
@@ -80,6 +81,8 @@ fn hypotheses_read_as_they_are_written() {
     }
     for bad in [
         "network:=down",
+        "domain:=down",
+        "domain:rack1=up",
         "network:2=up",
         "network:a b=down",
         "",
@@ -227,4 +230,47 @@ fn pairs_are_bounded_and_tell_what_neither_does_alone() {
     assert!(
         whole.losses.iter().all(|loss| names(&loss.down) == ["data"] || names(&loss.down).contains(&"web"))
     );
+}
+
+#[test]
+fn a_group_in_maintenance_mode_does_not_survive_its_node() {
+    let text = format!("{SHOP}web on n1\nweb maintenance\ndata on n2\n");
+    let loss = loss_of(&text, "node:n1=down").unwrap();
+    assert_eq!(names(&loss.down), ["web"]);
+    assert!(loss.down[0].reason.ends_with("n1 is down, and no node takes over"), "{loss:?}");
+    assert_eq!(loss_of(&text, "node:n3=down"), None);
+}
+
+#[test]
+fn a_node_that_is_cut_off_keeps_what_a_lost_node_would_keep() {
+    let mut case = crate::support::case(&NETWORKS.replace("web on n1", "web on n3"));
+    let web = case.view.groups.get_mut(&"web".parse().unwrap()).unwrap();
+    web.kept_if_lost.insert("n3".parse().unwrap(), "no watchdog".to_owned());
+    let found = losses(&case.spec, &case.view, &[vec!["network:1=down".parse().unwrap()]]);
+    assert_eq!(names(&found[0].down), ["data", "web"]);
+}
+
+#[test]
+fn half_of_the_voters_survive_a_failure_domain_only_with_a_tiebreaker_outside_it() {
+    let mut text = String::new();
+    for (node, domain) in [("n1", "a"), ("n2", "a"), ("n3", "b"), ("n4", "b"), ("w", "b")] {
+        text += &format!("[[node]]\nname = \"{node}\"\nfailure_domain = \"{domain}\"\n");
+    }
+    text += "[[group]]\nname = \"web\"\n[[group.resource]]\nname = \"d\"\ntype = \"dummy\"\n--- view\n";
+    text += "nodes n1 n2 n3 n4\nweb on n1\n";
+    (1..=4).for_each(|number| text += &format!("node n{number} network 1 10.0.0.{number}\n"));
+    let mut case = crate::support::case(&text);
+    case.view.conditions.voters = case.view.nodes.iter().map(|node| node.name.clone()).collect();
+    case.view.witness.insert("1".to_owned(), "10.0.0.9".parse().unwrap());
+    let mut fatal = |tiebreaker: Option<&str>| {
+        case.view.conditions.tiebreaker = tiebreaker.map(|name| name.parse().unwrap());
+        let result = planner::resilience::check_failures(&case.spec, &case.view, false, &mut |_, _| {});
+        assert_eq!(result.domains_tried, 2);
+        result.domain_losses.iter().map(|loss| loss.failures.concat()).collect::<Vec<_>>()
+    };
+    assert_eq!(fatal(None), ["domain:a=down", "domain:b=down"]);
+    assert_eq!(fatal(Some("w")), ["domain:b=down"]);
+    assert_eq!(fatal(Some("elsewhere")), [""; 0]);
+    let unknown = "domain:c=down".parse::<Hypothesis>().unwrap().apply(&case.spec, &mut case.view);
+    assert!(matches!(unknown, Err(UnknownSubject::Domain(_))));
 }

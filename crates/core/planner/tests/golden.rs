@@ -83,6 +83,7 @@ fn sample() -> View {
     };
     View {
         only_voter: None,
+        conditions: Default::default(),
         now: Now::at(1_795_348_800_000, 3_600),
         nodes: std::iter::once(n1).chain(others).collect(),
         groups: [("web".parse().unwrap(), web), ("db".parse().unwrap(), GroupView::default())].into(),

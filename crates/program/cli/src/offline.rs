@@ -17,4 +17,4 @@ mod suppose;
 mod tests;
 
 pub(crate) use given::Given;
-pub(crate) use question::{Question, Start, after};
+pub(crate) use question::{Question, Start};

@@ -12,6 +12,7 @@ pub(crate) mod events;
 pub(crate) mod groups;
 pub(crate) mod nodes;
 pub(crate) mod plan;
+pub(crate) mod protection;
 pub(crate) mod rollout;
 #[cfg(test)]
 pub(crate) mod samples;

@@ -7,7 +7,7 @@ use crate::marks::Mark;
 use crate::matrix::part_words;
 use crate::words::{address, at_most, prose};
 use api::verb::Verb;
-use api::{GroupOutlook, GroupShown, ResourceShown, ResourceWait};
+use api::{GroupOutlook, GroupShown, ProtectionState, ResourceShown, ResourceWait};
 use maud::{Markup, html};
 use planner::verdicts::NodeVerdict;
 
@@ -21,6 +21,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, outlook: &Gr
     let main = html! {
         h1 { (name) " is " (group.state) (place) "." }
         p .lead { (prose(&group.reason)) }
+        @if let Some(reason) = &group.degraded { p { (Mark::Warning.state("degraded")) " " (prose(reason)) } }
         p .verbs {
             (frame.button(Verb::Move, name, "Move"))
             @if group.state != "online" { (frame.button(Verb::Online, name, "Start")) }
@@ -31,7 +32,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, outlook: &Gr
             @if frame.allows_administration() { a href=(address("/console/configuration", &[("groups", name)])) { "Configure" } }
         }
         (card("Why here, and why not elsewhere", &table(&["Node", "Part", "Why", ""], verdicts)))
-        @if group.owner.is_some() { (card("If its node is lost", &takeover(group, &outlook.takeover))) }
+        @if group.owner.is_some() { (card("If a node is lost", &takeover(group, &outlook.takeover))) }
         (card("Resources", &table(&["Resource", "Type", "State", ""], resources)))
         (latest(snapshot, |event| event.group() == Some(name), &address("/console/events", &[("group", name)])))
     };
@@ -55,16 +56,16 @@ fn takeover(group: &GroupShown, waits: &[ResourceWait]) -> Markup {
         vec![html! { (wait.resource) }, prose(&wait.protection), sum, prose(&wait.shorter_with.join("; or "))]
     };
     html! {
-        p { @match (group.takeover_bound_ms, &group.if_lost) {
-            (Some(0), _) => "Another node may start it at once.",
-            (Some(ms), _) => { "Another node may start it after " strong { (at_most(ms)) } ": the longest wait of its resources." }
-            (None, Some(lost)) if lost.fenced => "Another node starts it once its node is fenced.",
-            (None, Some(lost)) => {
-                "It waits for a person: " (prose(&lost.reason)) "."
-                @if let Some(next) = &lost.next { " Then: " code { (next) } }
-            }
-            (None, None) => "No other node takes it over by itself.",
-        } }
+        @if let Some(forecast) = group.protection.as_ref().filter(|it| it.state != ProtectionState::Inactive) {
+            p { @match forecast.state {
+                ProtectionState::Protected => (Mark::Good.state("protected")),
+                ProtectionState::ByDesign => (Mark::Nothing.state("unprotected by design")),
+                _ => (Mark::Warning.state("unprotected")),
+            } }
+            ul .plain { @for loss in &forecast.losses { li { (prose(&loss.reason)) } } }
+            @if let Some(command) = &forecast.next { p { "After that loss, run " code { (command) } "." } }
+            @if let Some(remedy) = &forecast.remedy { p { "Remedy: " (prose(remedy)) "." } }
+        }
         (table(&["Resource", "Protection", "Wait", "Shorter with"], waits.iter().map(row)))
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::Snapshot;
 use crate::words::{at_most, list};
-use api::{GroupShown, Phase, Status};
+use api::{GroupShown, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
 use planner::Takeover;
-use planner::foresight::Loss;
+use std::collections::BTreeMap;
 
 /// The headline, and the sentence below it.
 pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
@@ -85,6 +85,7 @@ fn groups(snapshot: &Snapshot) -> String {
                 ["is starting", "are starting"],
             )
         })
+        .or_else(|| sentence(status, |it| it.degraded.is_some(), ["is degraded", "are degraded"]))
         .or_else(|| stopped().map(|stopped| format!("Nothing has failed; {stopped}")))
         .unwrap_or_else(|| {
             if status.groups.is_empty() { "Ready for the first group." } else { "Everything runs." }
@@ -104,25 +105,37 @@ fn without_quorum(status: &Status) -> (String, String) {
     )
 }
 
+/// The forecast of all groups, in one sentence.
 fn next_failure(snapshot: &Snapshot) -> String {
-    let clause = |loss: &Loss| {
-        let failure = loss.failures.concat();
-        let node = failure.trim_start_matches("node:").trim_end_matches("=down");
-        let groups: Vec<&str> = loss.down.iter().map(|lost| lost.group.as_str()).collect();
+    let Status { groups, nodes, quorum, .. } = &snapshot.status;
+    let mut down_by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (group, protection) in groups.iter().filter_map(|group| Some((group, group.protection.as_ref()?))) {
+        // The first loss of a group that is not protected is fatal, even if a takeover is attempted.
+        let is_fatal = |(index, loss): &(usize, &NodeLoss)| {
+            loss.outcome == LossOutcome::Down
+                || (*index == 0 && protection.state != ProtectionState::Protected)
+        };
+        for (_, loss) in protection.losses.iter().enumerate().filter(is_fatal) {
+            down_by_node.entry(&loss.node).or_default().push(&group.name);
+        }
+    }
+    let clause = |(node, groups): (&str, Vec<&str>)| {
         format!(
             "if {node} is lost, {} {} down",
             list(&groups),
             if groups.len() == 1 { "stays" } else { "stay" }
         )
     };
-    let Status { groups, nodes, quorum, .. } = &snapshot.status;
-    let losses: Vec<String> =
-        snapshot.losses.iter().filter(|loss| !loss.down.is_empty()).map(clause).collect();
+    let losses: Vec<String> = down_by_node.into_iter().map(clause).collect();
     match losses.as_slice() {
         _ if groups.is_empty() => String::new(),
         _ if nodes.len() == 1 => "There is no other node that could take over.".to_owned(),
+        _ if snapshot.in_maintenance => "Maintenance mode is on: no group would be taken over.".to_owned(),
         _ if quorum.votes > 1 && quorum.present == quorum.needed => {
             "If one more vote is lost, everything stops.".to_owned()
+        }
+        [] if groups.iter().any(|group| group.protection.is_none()) => {
+            "The leader has no forecast yet.".to_owned()
         }
         [] => "The loss of any one node would be survived.".to_owned(),
         [one] => format!("One loss would not be survived: {one}."),

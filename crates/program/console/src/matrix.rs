@@ -6,7 +6,7 @@ use crate::marks::Mark;
 use crate::what_if::address_with;
 use crate::words::{at_most, list, node_state, protection};
 use api::verb::Verb;
-use api::{GroupShown, NodeShown, NodeState, UpDown};
+use api::{GroupShown, NodeShown, NodeState, ProtectionState, UpDown};
 use maud::{Markup, html};
 use planner::verdicts::{GroupVerdicts, NodeVerdict, Part};
 
@@ -67,21 +67,31 @@ fn group_heading(snapshot: &Snapshot, group: &GroupShown) -> Markup {
         (name_link("group", &group.name)) " "
         @if snapshot.is_wanted_offline(group) { span .tag { "stopped" } }
         @else if ["offline", "failed", "partial"].contains(&group.state.as_str()) { (Mark::Bad.state("down")) }
+        @else if group.degraded.is_some() { (Mark::Warning.state("degraded")) }
         @if snapshot.group_view(group).is_some_and(|it| it.maintenance) { " " span .tag { "maintenance" } }
         span .quiet { (resources.join(", ")) }
     }
 }
 
 fn takeover_wait(group: &GroupShown) -> Markup {
+    let Some(forecast) = &group.protection else { return html! {} };
     html! {
-        @match (group.takeover_bound_ms, &group.if_lost) {
-            (Some(ms), _) => {
+        @match (forecast.state, forecast.after_ms) {
+            (ProtectionState::Inactive, _) => {}
+            (ProtectionState::Unprotected, _) => (Mark::Warning.state("unprotected")),
+            (ProtectionState::ByDesign, _) => {
+                @if forecast.next.is_some() { "for " strong { "a person" } } @else { "no automatic takeover" }
+                span .quiet { "unprotected by design" }
+            }
+            (ProtectionState::Protected, Some(ms)) => {
                 @let bound = at_most(ms);
                 @match bound.strip_suffix(" at most") { Some(time) => { strong { (time) } " at most" } None => (bound) }
                 span .quiet { (protection(group)) }
             }
-            (None, Some(lost)) if lost.fenced => { "for its " strong { "fence device" } }
-            (None, _) => { @if group.owner.is_some() { "for " strong { "a person" } } }
+            (ProtectionState::Protected, None) => {
+                @if forecast.successor.is_some() { "for its " strong { "fence device" } }
+                @else { "not at all" span .quiet { "other instances continue" } }
+            }
         }
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
 const GROUP_STATES: [&str; 5] = ["online", "offline", "pending", "partial", "failed"];
+const PROTECTION_STATES: [&str; 4] = ["protected", "unprotected", "by-design", "inactive"];
 const NODE_STATES: [&str; 7] = ["up", "down", "joining", "paused", "draining", "maintenance", "isolated"];
 const ROLLOUT_STATES: [&str; 6] = ["running", "paused", "aborting", "failed", "aborted", "finished"];
 
@@ -52,6 +53,7 @@ pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&Rollou
     add_cluster(&mut out, status);
     add_nodes(&mut out, status);
     add_groups(&mut out, status, state);
+    add_forecast(&mut out, status, state);
     add_components(&mut out, status, state, rollout);
     out.text
 }
@@ -126,6 +128,38 @@ fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
         let bound = group.takeover_bound_ms.map_or_else(|| "+Inf".to_owned(), |ms| seconds(ms).to_string());
         out.sample(&[("group", &group.name)], bound);
     }
+}
+
+/// Groups have samples only while a leader provides their forecast.
+fn add_forecast(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
+    let forecasts = || status.groups.iter().filter_map(|group| Some((group, group.protection.as_ref()?)));
+    let in_maintenance = state.maintenance || state.spec.maintenance;
+    out.gauge("maintenance", "1 if the whole cluster is in maintenance mode.")
+        .sample(&[], u8::from(in_maintenance));
+    out.gauge("group_maintenance", "1 if a group, or the whole cluster, is in maintenance mode.");
+    for group in &state.spec.groups {
+        let is_on = in_maintenance || state.groups.get(&group.name).is_some_and(|record| record.maintenance);
+        out.sample(&[("group", group.name.as_str())], u8::from(is_on));
+    }
+    out.gauge(
+        "group_protection",
+        "1 for the forecast of each group: whether it would survive the loss of any one node.",
+    );
+    for (group, protection) in forecasts() {
+        out.states(("group", &group.name), &PROTECTION_STATES, &word(protection.state));
+    }
+    out.gauge(
+        "group_successor_wait_seconds",
+        "Wait before the node that would take a group over may start it.",
+    );
+    for (group, protection) in forecasts() {
+        if let Some((successor, ms)) = protection.successor.as_ref().zip(protection.after_ms) {
+            out.sample(&[("group", &group.name), ("node", successor)], seconds(ms));
+        }
+    }
+    out.gauge("group_degraded", "1 if a running clone lacks a primary or an instance.");
+    forecasts()
+        .for_each(|(group, _)| out.sample(&[("group", &group.name)], u8::from(group.degraded.is_some())));
 }
 
 fn add_components(

@@ -3,8 +3,6 @@
 use api::{Components, GroupShown, PlanInputs, Status};
 use articles::Diagnosis;
 use model::stored::EventRecord;
-use planner::foresight::{self, Loss};
-use planner::hypothesis::Hypothesis;
 use planner::verdicts::{GroupVerdicts, verdicts};
 use planner::{CopyView, GroupView, Standing};
 
@@ -22,8 +20,6 @@ pub struct Snapshot {
     pub components: Components,
     /// The verdicts for the first groups.
     pub verdicts: Vec<GroupVerdicts>,
-    /// The losses of single nodes that would leave a group down.
-    pub losses: Vec<Loss>,
     /// The latest events of all nodes, oldest first.
     pub events: Vec<EventRecord>,
     /// The known failures that match.
@@ -33,24 +29,16 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Judges a moment. It costs a plan for each group that is shown, and two for each node.
+    /// Judges a moment. It costs a plan for each group that is shown, and one for each node.
     #[must_use]
     pub fn new(mut status: Status, inputs: PlanInputs, components: Components) -> Self {
         let rank = |group: &GroupShown| {
             ["failed", "partial", "pending", "offline", "online"].iter().position(|it| *it == group.state)
         };
         status.groups.sort_by(|a, b| (rank(a), &a.name).cmp(&(rank(b), &b.name)));
-        let there = inputs
-            .view
-            .nodes
-            .iter()
-            .filter(|node| !matches!(node.standing, Standing::Down | Standing::Joining));
-        let each: Vec<_> =
-            there.map(|node| vec![Hypothesis::Node(node.name.clone(), Standing::Down)]).collect();
-        let losses = foresight::losses(&inputs.spec, &inputs.view, &each);
         let (verdicts, events, diagnoses) = Default::default();
         let snapshot =
-            Self { status, inputs, components, verdicts, losses, events, diagnoses, in_maintenance: false };
+            Self { status, inputs, components, verdicts, events, diagnoses, in_maintenance: false };
         Self { verdicts: snapshot.verdicts_matching(""), ..snapshot }
     }
 

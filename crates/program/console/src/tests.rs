@@ -15,7 +15,9 @@ const STATUS: &str = r#"{"cluster":"shop","revision":42,"node":"n1","leader":"n1
 "quorum":{"has":true,"votes":3,"needed":2,"present":3,"missing":[],"witness":null},
 "database":{"state":"ok","reason":null,"free_bytes":1},"baseline":{"generation":null,"rollout":null},
 "nodes":[NODES],"groups":[{"name":"web","state":"online","owner":"n2","generation":3,"reason":"REASON",
-"protected_by":"gate","takeover_bound_ms":1450,"resources":[{"name":"ip","type":"ip-address","state":"online"}]}],
+"protected_by":"gate","takeover_bound_ms":1450,"protection":{"state":"protected","successor":"n1","after_ms":1450,
+"reason":"FORECAST","losses":[{"node":"n2","outcome":"takeover","successor":"n1","after_ms":1450,"reason":"FORECAST"}]},
+"resources":[{"name":"ip","type":"ip-address","state":"online"}]}],
 "alarms":[{"event":1177,"node":"n3","text":"ALARM"}]}"#;
 
 const NODE: &str = r#"{"name":"N","id":1,"state":"up","voter":true,"lease_remaining_ms":null,"last_seen_ms":null,
@@ -80,8 +82,14 @@ fn snapshot(change: impl FnOnce(&mut Status, &mut PlanInputs)) -> Snapshot {
     }
 }
 
+fn lose_protection(status: &mut Status, state: api::ProtectionState) {
+    let protection = status.groups[0].protection.as_mut().unwrap();
+    (protection.state, protection.losses[0].outcome) = (state, api::LossOutcome::Down);
+}
+
 fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) {
     (status.nodes[1].state, status.groups[0].state) = (NodeState::Down, "pending".to_owned());
+    status.groups[0].protection.as_mut().unwrap().state = api::ProtectionState::Inactive;
     inputs.view.nodes[1].standing = Standing::Down;
     inputs.view.groups.values_mut().next().unwrap().copies[0].takeover = takeover;
 }
@@ -121,8 +129,16 @@ fn the_overview_says_whether_anything_is_down_and_what_the_next_failure_does() {
         &["Everything runs.", "any one node would be survived", "takes over", "1.5 s"],
         |_, _| {},
     );
-    check_overview("one-owner", &["if n2 is lost, web stays down.", "may not"], |_, inputs| {
+    check_overview("one-owner", &["if n2 is lost, web stays down.", "may not"], |status, inputs| {
+        lose_protection(status, api::ProtectionState::ByDesign);
         inputs.spec.groups[0].possible_owners = vec!["n2".parse().unwrap()];
+    });
+    check_overview("maintenance", &["if n2 is lost, web stays down.", "unprotected"], |status, inputs| {
+        lose_protection(status, api::ProtectionState::Unprotected);
+        inputs.view.groups.values_mut().for_each(|group| group.maintenance = true);
+    });
+    check_overview("degraded", &["web is degraded."], |status, _| {
+        status.groups[0].degraded = Some("1 of 2 instances run".to_owned());
     });
     check_overview("failed", &["web is down.", "failed here"], |status, _| {
         status.groups[0].state = "failed".to_owned();
@@ -250,6 +266,17 @@ fn markup_in_texts_is_shown_and_not_obeyed() {
 fn the_dashboard_and_the_manual_name_the_metrics_that_there_are() {
     let text = metrics::exposition(&status(), &ClusterState::default(), None);
     assert!(text.contains("steadfast_group_takeover_bound_seconds{cluster=\"shop\",group=\"web\"} 1.45\n"));
+    assert!(
+        text.contains("steadfast_group_protection{cluster=\"shop\",group=\"web\",state=\"protected\"} 1\n")
+    );
+    assert!(text.contains(
+        "steadfast_group_successor_wait_seconds{cluster=\"shop\",group=\"web\",node=\"n1\"} 1.45\n"
+    ));
+    let in_maintenance = ClusterState { maintenance: true, ..ClusterState::default() };
+    assert!(
+        metrics::exposition(&status(), &in_maintenance, None)
+            .contains("steadfast_maintenance{cluster=\"shop\"} 1\n")
+    );
     let names: Vec<&str> =
         text.lines().filter_map(|line| line.strip_prefix("# HELP steadfast_")?.split(' ').next()).collect();
     for used in include_str!("../../../../packaging/grafana-dashboard.json").split("steadfast_").skip(1) {

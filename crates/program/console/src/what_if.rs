@@ -51,7 +51,12 @@ fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, 
         let Some(group) = status.groups.iter_mut().find(|it| it.name == report.group.as_str()) else {
             continue;
         };
-        let places: Vec<&str> = report.places.iter().map(|place| place.node.as_str()).collect();
+        // A group in maintenance mode keeps its place on a lost node.
+        let is_available =
+            |name| view.nodes.iter().any(|node| node.name == name && node.standing.is_available());
+        let places = report.places.iter().filter(|place| is_available(place.node.clone()));
+        let places: Vec<&str> = places.map(|place| place.node.as_str()).collect();
+        (group.protection, group.degraded) = (None, None);
         group.state = if places.is_empty() { "offline" } else { "online" }.to_owned();
         (group.owner, group.reason) = ((!places.is_empty()).then(|| places.join(", ")), report.reason);
     }
@@ -88,8 +93,11 @@ fn outcome(frame: &Frame, now: &Snapshot, then: &Snapshot, supposed: &[String]) 
 fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
     let (spec, view) = (&snapshot.inputs.spec, &snapshot.inputs.view);
     let mut all = foresight::failures(spec, view);
+    all.extend(foresight::domain_failures(spec, view));
     all.retain(|failure| !supposed.contains(&failure.to_string()));
-    all.sort_by_key(|failure| !matches!(failure, Hypothesis::Node(..) | Hypothesis::Network(_)));
+    all.sort_by_key(|failure| {
+        !matches!(failure, Hypothesis::Node(..) | Hypothesis::Network(_) | Hypothesis::Domain(_))
+    });
     let tried: Vec<_> =
         all.iter().take(GROUP_PLANS_MAX / spec.groups.len().max(1)).map(|it| vec![it.clone()]).collect();
     let losses = foresight::losses(spec, view, &tried);
@@ -128,6 +136,7 @@ fn phrase(text: &str) -> String {
         (Some(("node", name)), "down") => format!("{name} is lost"),
         (Some(("node", name)), _) => format!("{name} is {becomes}"),
         (Some(("network", name)), _) => format!("network {name} is lost"),
+        (Some(("domain", name)), _) => format!("failure domain {name} is lost"),
         (Some(("resource", name)), _) => format!("{name} fails"),
         (Some(("type", name)), _) => match name.rsplit_once('@') {
             Some((kind, node)) => format!("{kind} does not work on {node}"),

@@ -7,7 +7,7 @@
 //! * [`planning`], [`leading`]: plans, and the leader's half of carrying them out, leases included.
 //! * [`third_vote`]: the third vote of two nodes, in a place that runs no code.
 //! * [`running`]: the resources of this node, its lease gate and its watchdog.
-//! * [`status`], [`types`]: what people and agents ask.
+//! * [`status`], [`types`]: what people and agents ask; [`forecast`]: whether groups survive the loss of a node.
 //!
 //! Components are managed by the crate `component-manager`, which the crate `daemon` joins to this one; the API server is
 //! in `daemon` too.
@@ -19,6 +19,7 @@ mod engine_transport;
 pub mod enter;
 pub mod expected_revision;
 pub mod force;
+pub mod forecast;
 mod hand_over;
 pub mod heartbeat;
 pub mod hello;

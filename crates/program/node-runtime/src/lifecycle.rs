@@ -27,6 +27,8 @@ pub fn start_parts(node: &Arc<Node>) {
     parts::keep_running(node, "fencing", leading::fencing::run);
     parts::keep_running(node, "fence devices", leading::fencing::devices::check);
     parts::keep_running(node, "unfencing", leading::fencing::target::maintain);
+    parts::keep_running(node, "forecast", crate::forecast::run);
+    parts::keep_running(node, "failover probes", crate::forecast::probe::run);
     parts::keep_running(node, "notifications", crate::hooks::notifications::run);
     parts::keep_running(node, "checks of this node", crate::hooks::checks::run);
     parts::keep_running(node, "lease grants", leading::lease::run);

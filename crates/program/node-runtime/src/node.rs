@@ -56,6 +56,8 @@ pub struct Node {
     pub running: Running,
     /// The leader's knowledge and work.
     pub leading: Leading,
+    /// The forecast and its alarms.
+    pub(crate) forecaster: crate::forecast::Forecaster,
     /// Set once, when the daemon is asked to stop and what runs here is to leave.
     pub leaves: AtomicBool,
     /// The members.
@@ -133,6 +135,7 @@ impl Node {
         Ok(Arc::new(Self {
             running: Running::new(&config),
             leading: Leading::default(),
+            forecaster: crate::forecast::Forecaster::default(),
             leaves: AtomicBool::new(false),
             book: Book::default(),
             links: Links::new(own_ips, incarnation),

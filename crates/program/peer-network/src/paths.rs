@@ -10,6 +10,9 @@ pub const ORDER: &str = "/peer/v1/order";
 pub const ORDERS: &str = "/peer/v1/orders";
 /// The groups as the asked node knows them, and which of them wait for a person.
 pub const GROUPS: &str = "/peer/v1/groups";
+/// The leader's probe of failover conditions: `forecast::probe::ProbeRequest`, answered with a `ProbeResponse`. Releases
+/// before protocol 3 refuse it, which the leader ignores.
+pub const FAILOVER_PROBE: &str = "/peer/v1/failover-probe";
 /// Something to do with a resource that runs on the asked node.
 pub const RESOURCE: &str = "/peer/v1/resource";
 /// Something that an agent on the asking node noted: a `resource_api::Note`.

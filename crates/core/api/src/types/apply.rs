@@ -1,6 +1,7 @@
 //! The declarative file: apply and export.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Make the cluster what this file says.
@@ -32,16 +33,19 @@ pub struct ApplyAnswer {
     /// How long another node waits for each group whose node is lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<ExpectedTakeover>,
+    /// The forecast for each group once it runs with this configuration.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub protection: BTreeMap<String, super::Protection>,
     /// What is doubtful but allowed.
     pub warnings: Vec<Diagnostic>,
 }
 
-/// How long another node waits once the node of a group is lost, whichever node that is.
+/// How long another node waits once the owner of a group is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExpectedTakeover {
     /// The group.
     pub group: String,
-    /// The longest wait, in milliseconds; nothing: it stays down until somebody confirms that the node is down.
+    /// The longest wait, in milliseconds; null if it waits for a fence, or stays down.
     pub after_ms: Option<u64>,
     /// The cause of this wait.
     pub reason: String,

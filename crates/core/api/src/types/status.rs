@@ -235,6 +235,13 @@ pub struct GroupShown {
     /// How soon another node starts it once its owner is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_lost: Option<super::ExpectedTakeover>,
+    /// Whether it survives the loss of any one node. Absent while no leader is reachable, or the leader runs an older
+    /// release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protection: Option<super::Protection>,
+    /// Why a running clone is degraded: it lacks a primary or an instance. Absent otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub degraded: Option<String>,
     /// Its resources.
     pub resources: Vec<ResourceShown>,
     /// Only of a clone with roles: the nodes whose copies are promoted.

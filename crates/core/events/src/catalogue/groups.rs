@@ -16,6 +16,49 @@ catalogue! {
     remedy: "`steadfast explain GROUP` says what is in the way on each node, and `steadfast group show GROUP` why \
              a resource failed. Once that is mended: `steadfast resource clear RESOURCE`.";
 
+    20950 GroupDown "GROUP_DOWN" Error {
+        /// the group
+        group: GroupName,
+        /// the planner's reason
+        reason: String,
+    } => "Group {group} is down: {reason}."
+    cause: "The group should run, and has not run for more than 12 seconds. No node can start it, its start is slow, \
+            or it stopped while in maintenance mode.",
+    remedy: "`steadfast explain GROUP` shows the obstacle on each node. If the group should not run, use \
+             `steadfast group offline GROUP`. The alarm clears when the group runs.";
+
+    20951 GroupDegraded "GROUP_DEGRADED" Warning {
+        /// the group
+        group: GroupName,
+        /// what is missing
+        reason: String,
+    } => "Group {group} is degraded: {reason}."
+    cause: "A clone has no primary, or runs on fewer nodes than its configuration allows: an instance fails to start, \
+            no instance has a promotion score, or a node is down or drained.",
+    remedy: "`steadfast group show GROUP` shows the failures, and `steadfast explain GROUP` the obstacle on each node. \
+             After a repair, `steadfast resource clear RESOURCE` retries at once.";
+
+    20952 GroupUnprotected "GROUP_UNPROTECTED" Warning {
+        /// the group
+        group: GroupName,
+        /// the loss that it would not survive
+        reason: String,
+    } => "Group {group} is unprotected: {reason}."
+    cause: "The group runs, but would not survive the loss of one more node. A standby, a voter, a watchdog or a fence \
+            device is unavailable, or maintenance mode is on.",
+    remedy: "`steadfast explain GROUP` shows the forecast for each node. The alarm clears when the protection returns. \
+             If equipment was removed on purpose, apply any change of the configuration, even a comment: the group \
+             then counts as unprotected by design.";
+
+    20953 GroupAlarmCleared "GROUP_ALARM_CLEARED" Information {
+        /// the group
+        group: GroupName,
+        /// `down`, `degraded` or `unprotected`
+        condition: String,
+    } => "The alarm that group {group} is {condition} has cleared."
+    cause: "The cause of event 20950, 20951 or 20952 has ended, or the group was stopped or reconfigured.",
+    remedy: "No action is needed. `steadfast status` shows the current forecast.";
+
     20901 GroupOwned "GROUP_OWNED" Information {
         /// which group
         group: GroupName,

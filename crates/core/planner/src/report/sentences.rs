@@ -93,7 +93,13 @@ pub(super) fn group(
 ) -> String {
     let choice = &placement.choices[ix];
     match choice.why {
-        PlacementReason::Frozen(frozen) => self::frozen(problem, ix, frozen),
+        PlacementReason::Frozen(frozen) => {
+            let mut nodes = choice.places.iter().map(|at| &problem.nodes[at.node]);
+            let lost = nodes.find(|node| !node.standing.is_available());
+            let lost = lost
+                .map(|node| format!("; {} is {}, and no node takes over", node.name, node.standing.as_str()));
+            self::frozen(problem, ix, frozen) + &lost.unwrap_or_default()
+        }
         PlacementReason::WantedOffline => format!(
             "it is wanted offline; `steadfast group online {}` brings it back",
             problem.groups[ix].name()

@@ -243,6 +243,7 @@ pub fn view(dice: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
         ..NodeView::new(node.name.clone(), Standing::Up)
     });
     let mut view = View {
+        conditions: Default::default(),
         only_voter: None,
         now: Now { unix_ms: NOW_MS, hour: 12, ..Now::default() },
         nodes: nodes.collect(),

@@ -5,7 +5,8 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::files;
-use crate::render::apply::{diff, interruptions, places, takeovers, warnings};
+use crate::render::apply::{diff, interruptions, places, warnings};
+use crate::render::protection;
 use api::client::ClientError;
 use api::{ApplyAnswer, ApplyRequest};
 use std::path::PathBuf;
@@ -43,7 +44,8 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
         out.data(&interruptions(&answer.interrupts))?;
         if answer.changed {
             let width = out.width();
-            out.say_block(&takeovers(&answer.takeovers, width));
+            let groups = answer.protection.iter().map(|(name, protection)| (name.as_str(), protection));
+            out.say_block(&protection::summary(groups, width));
         }
         out.say_block(&summary(&args, &answer));
     }

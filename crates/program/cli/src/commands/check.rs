@@ -13,7 +13,8 @@ use planner::resilience::{CheckResult, check_failures};
 /// Lets every node, every resource, every resource type on every node, and every network fail, one after the
 /// other, and says which groups would be down then, and why; and which would be out of reach over a network
 /// that failed. Exit code 3 if any would be, or is
-/// down already; 0 if every failure is survived.
+/// down already; 0 if every failure is survived. The loss of each failure domain is reported too, and changes the
+/// exit code only with --domains.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -22,6 +23,9 @@ pub(crate) struct Args {
     /// first; told is what neither of the two does alone
     #[arg(long)]
     pairs: bool,
+    /// Also exit with 3 if the loss of a whole failure domain would leave a group down
+    #[arg(long)]
+    domains: bool,
     #[command(flatten)]
     format: Format,
 }
@@ -44,7 +48,9 @@ pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, 
         let width = context.out.width();
         context.out.data(&check(&question, &found, width))?;
     }
-    let survives = found.losses.is_empty() && found.down_already.is_empty();
+    let survives = found.losses.is_empty()
+        && found.down_already.is_empty()
+        && (!args.domains || found.domain_losses.is_empty());
     Ok(if survives { Exit::Done } else { Exit::WouldChange })
 }
 

@@ -6,7 +6,7 @@ use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::offline::{Given, Question, Start, after};
+use crate::offline::{Given, Question, Start};
 use crate::render::plan::plans as render;
 use planner::Plan;
 use planner::answer::Answer;
@@ -61,7 +61,7 @@ pub(crate) fn plans(question: &Question) -> Vec<Plan> {
     let mut plans = vec![planner::plan(spec, &question.view)];
     let mut view = question.view.clone();
     while question.start == Start::Nothing && plans.len() < PLANS_MAX {
-        view = after(spec, &view);
+        view = planner::foresight::settled_with_scores(spec, &view);
         let next = planner::plan(spec, &view);
         if next.steps.is_empty() {
             break;

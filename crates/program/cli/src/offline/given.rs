@@ -22,7 +22,7 @@ pub(crate) struct Given {
     #[arg(long, value_name = "STATUS", requires = "file", conflicts_with = "at")]
     pub(crate) state: Option<PathBuf>,
     /// Suppose that this happens: node:N=down (or drained, paused, up), resource:GROUP/NAME=failed,
-    /// type:TYPE@NODE=broken, network:N=down. Several happen together. With --file and without --state, they
+    /// type:TYPE@NODE=broken, network:N=down, domain:NAME=down. Several happen together. With --file and without --state, they
     /// happen to a cluster where everything runs as the file says
     #[arg(long = "if", value_name = "WHAT")]
     pub(crate) suppose: Vec<Hypothesis>,

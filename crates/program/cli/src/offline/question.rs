@@ -16,6 +16,7 @@ use declaration::Severity;
 use jiff::tz::TimeZone;
 use model::desired::{ClusterSpec, GroupSpec};
 use model::{ClusterName, NodeName};
+use planner::foresight::fully_settled;
 use planner::hypothesis::Hypothesis;
 use planner::{NodeView, Now, Standing, View};
 use std::collections::BTreeSet;
@@ -96,7 +97,7 @@ impl Question {
         let mut start = if snapshot.is_some() { Start::Status } else { Start::Nothing };
         if start == Start::Nothing && !given.suppose.is_empty() {
             start = Start::Settled;
-            view = settle(&parsed.spec, view);
+            view = fully_settled(&parsed.spec, view);
         }
         suppose(&given.suppose, &parsed.spec, &mut view)?;
         remarks.push_str(&noted(&notes));
@@ -110,7 +111,7 @@ impl Question {
             Start::Known(words) => words.push_str(", when all that is to be done is done"),
             Start::Settled | Start::Status => return self,
         }
-        self.view = settle(&self.spec, self.view);
+        self.view = fully_settled(&self.spec, self.view);
         self
     }
 
@@ -129,36 +130,6 @@ impl Question {
 /// Notes, one on a line.
 pub(super) fn noted(notes: &[String]) -> String {
     notes.iter().map(|note| format!("note: {}\n", crate::paint::clean(note))).collect()
-}
-
-/// How many plans, one after the other, bring a cluster up at most: one for each group in a row of which
-/// each waits for the primary of the one before. Files have two or three.
-const SETTLE_MAX: usize = 64;
-
-/// The view when everything runs. Only a copy that runs can be made the primary, by a plan of its own.
-fn settle(spec: &ClusterSpec, mut view: View) -> View {
-    for _ in 0..SETTLE_MAX {
-        let next = after(spec, &view);
-        if next == view {
-            break;
-        }
-        view = next;
-    }
-    view
-}
-
-/// The view when a plan has been carried out, and every copy rates itself alike as a primary. A copy that
-/// does not run yet says nothing of it, and without a cluster no other knows better.
-pub(crate) fn after(spec: &ClusterSpec, view: &View) -> View {
-    let mut then = planner::foresight::settled(spec, view);
-    for (name, known) in &mut then.groups {
-        if spec.group(name).is_some_and(GroupSpec::has_primaries) {
-            for copy in &mut known.copies {
-                copy.promotion.get_or_insert(0);
-            }
-        }
-    }
-    then
 }
 
 fn status(path: &Path) -> Result<Snapshot, Failure> {

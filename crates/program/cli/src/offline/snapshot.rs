@@ -215,7 +215,9 @@ impl Snapshot {
                 takeover: self.takeover(owner, as_of_ms),
                 primary,
                 chosen: false,
-                promotion: primary.then_some(0),
+                // A status has no promotion scores. Beside a primary, every replica is assumed to have one.
+                promotion: (has_primary && group.primaries.as_ref().is_none_or(|all| !all.is_empty()))
+                    .then_some(0),
                 resources: resources.clone(),
             }
         });

@@ -59,6 +59,11 @@ fn check_subject(one: &Hypothesis, spec: &ClusterSpec, view: &View) -> Result<()
         }
         // It is said by its name or by an address: the planner looks for both, and tells what there is.
         Hypothesis::Network(_) => Ok(()),
+        Hypothesis::Domain(domain) => {
+            let domains = spec.nodes.iter().filter_map(|node| node.failure_domain.as_ref());
+            let domains = domains.map(|domain| domain.as_str()).collect();
+            among(one, "failure domain", "failure domains", domain.as_str(), domains)
+        }
         Hypothesis::Type(kind, node) => {
             among(one, "node", "nodes", node.as_str(), nodes())?;
             let kinds = spec.groups.iter().flat_map(|group| &group.resources);

@@ -1,9 +1,7 @@
 //! The output of `apply`: differences, and places in the file that are wrong.
 
 use crate::paint::{Tone, clean, tone};
-use crate::render::{lapse, wrap};
-use api::{Diagnostic, ExpectedTakeover};
-use std::collections::BTreeMap;
+use api::Diagnostic;
 
 /// How much of a long source line is shown, in characters: what fits beside the line number.
 const SOURCE_CHARS: usize = 72;
@@ -27,71 +25,6 @@ pub(crate) fn diff(lines: &[String]) -> String {
 pub(crate) fn interruptions(lines: &[String]) -> String {
     let line = |line: &String| format!("{}\n", tone(&format!("! {}", clean(line)), Tone::Doubt));
     lines.iter().map(line).collect()
-}
-
-/// Names of groups that are listed for one wait; of more, the number says enough.
-const GROUPS_NAMED: usize = 8;
-
-/// How soon another node runs the groups of a lost one: those with the same wait on one line, and then, with the reason,
-/// those that nobody takes over.
-pub(crate) fn takeovers(expected: &[ExpectedTakeover], width: Option<u16>) -> String {
-    let mut by_wait: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
-    let mut never: BTreeMap<&str, Vec<&ExpectedTakeover>> = BTreeMap::new();
-    let fenced: Vec<&str> = expected.iter().filter(|one| one.fenced).map(|one| one.group.as_str()).collect();
-    for one in expected {
-        match one.after_ms {
-            _ if one.fenced => {}
-            Some(ms) => by_wait.entry(ms).or_default().push(&one.group),
-            // Daemons of the first release do not name the command.
-            None => never.entry(one.next.as_deref().unwrap_or(CONFIRM_DOWN)).or_default().push(one),
-        }
-    }
-    let mut text = String::new();
-    for (ms, groups) in &by_wait {
-        let when = if *ms == 0 { "at once".to_owned() } else { format!("after {}", lapse(*ms)) };
-        let line = format!("if its node is lost, another one starts {} {when}", names(groups));
-        text.push_str(&format!("{}\n", wrap(&line, width, 2)));
-    }
-    if !fenced.is_empty() {
-        let line = format!(
-            "if its node is lost, another one starts {} once a fence device has switched that node off",
-            names(&fenced)
-        );
-        text.push_str(&format!("{}\n", wrap(&line, width, 2)));
-    }
-    never.iter().for_each(|(next, groups)| text.push_str(&stay_down(next, groups, width)));
-    text
-}
-
-/// The command that frees the groups of a lost node.
-const CONFIRM_DOWN: &str = "steadfast node confirm-down NODE";
-
-/// Groups that stay down until somebody runs a command.
-fn stay_down(next: &str, groups: &[&ExpectedTakeover], width: Option<u16>) -> String {
-    let all: Vec<&str> = groups.iter().map(|one| one.group.as_str()).collect();
-    let stay = if all.len() == 1 { "stays" } else { "stay" };
-    let line = format!("if its node is lost, {} {stay} down until you run `{}`:", names(&all), clean(next));
-    let mut text = format!("{}\n", tone(&wrap(&line, width, 2), Tone::Doubt));
-    for one in groups.iter().take(GROUPS_NAMED) {
-        let reason = format!("{}/{}", clean(&one.group), clean(&one.reason));
-        text.push_str(&format!("  {}\n", wrap(&reason, width, 4)));
-        if let Some(change) = &one.shorter_with {
-            text.push_str(&format!("    {}\n", wrap(&format!("sooner with {}", clean(change)), width, 6)));
-        }
-    }
-    text
-}
-
-fn names(groups: &[&str]) -> String {
-    match groups {
-        [one] => clean(one),
-        _ if groups.len() > GROUPS_NAMED => format!("{} groups", groups.len()),
-        [most @ .., last] => {
-            let most: Vec<String> = most.iter().map(|name| clean(name)).collect();
-            format!("{} and {}", most.join(", "), clean(last))
-        }
-        [] => String::new(),
-    }
 }
 
 /// Places of `file` that are wrong.
@@ -168,36 +101,6 @@ mod tests {
                 assert!(!text.contains('\u{1b}') && text.lines().all(|line| line.chars().count() < 160));
             }
         }
-    }
-
-    #[test]
-    fn takeovers_with_the_same_wait_are_one_line_and_those_that_need_a_person_say_why() {
-        let expected = |group: &str, after_ms| ExpectedTakeover {
-            group: group.to_owned(),
-            after_ms,
-            reason: "app on n2: nothing would end it on a node that has stalled, and goes on later"
-                .to_owned(),
-            next: None,
-            shorter_with: Some("an armed watchdog on its node".to_owned()),
-            fenced: false,
-        };
-        let all = [expected("web", Some(1_453)), expected("db", None), expected("mail", Some(1_453))];
-        let text = paint(&takeovers(&all, Some(72)), false);
-        assert_eq!(
-            text,
-            "if its node is lost, another one starts web and mail after 1.4 s\n\
-             if its node is lost, db stays down until you run `steadfast node\n  confirm-down NODE`:\n  \
-             db/app on n2: nothing would end it on a node that has stalled, and\n    goes on later\n    \
-             sooner with an armed watchdog on its node\n"
-        );
-        let fenced = ExpectedTakeover { fenced: true, ..expected("db", None) };
-        assert_eq!(
-            paint(&takeovers(&[fenced], Some(72)), false),
-            "if its node is lost, another one starts db once a fence device has\n  switched that node off\n"
-        );
-        let many: Vec<_> = (0..300).map(|number| expected(&format!("g{number}"), Some(0))).collect();
-        let text = paint(&takeovers(&many, None), false);
-        assert_eq!(text, "if its node is lost, another one starts 300 groups at once\n");
     }
 
     #[test]

@@ -15,7 +15,8 @@ pub(crate) fn check(question: &Question, found: &CheckResult, width: Option<u16>
         blocks.push(format!("{head}\n{}", lost(&found.down_already, "is down", width)));
     }
     blocks.extend(found.losses.iter().map(|loss| one(loss, width)));
-    blocks.push(format!("{}\n", wrap(&summary(found), width, 0)));
+    blocks.extend(found.domain_losses.iter().map(|loss| one(loss, width)));
+    blocks.push(format!("{}\n{}", wrap(&summary(found), width, 0), domain_summary(found)));
     blocks.join("\n")
 }
 
@@ -43,9 +44,19 @@ fn in_words(failure: &str) -> String {
         Ok(Hypothesis::Resource(Some(group), name)) => format!("{group}/{name} fails for good where it runs"),
         Ok(Hypothesis::Type(kind, node)) => format!("{node} can run no {kind}"),
         Ok(Hypothesis::Network(name)) => format!("network {name} is lost"),
+        Ok(Hypothesis::Domain(name)) => format!("failure domain {name} is lost"),
         Ok(Hypothesis::Resource(None, _)) | Err(_) => failure.to_owned(),
     };
     clean(&text)
+}
+
+fn domain_summary(found: &CheckResult) -> String {
+    let plural = if found.domains_tried == 1 { "" } else { "s" };
+    match (found.domains_tried, found.domain_losses.len()) {
+        (0, _) => String::new(),
+        (tried, 0) => format!("{tried} failure domain{plural} tried: none would leave a group down\n"),
+        (tried, fatal) => format!("{tried} failure domain{plural} tried: {fatal} would leave a group down\n"),
+    }
 }
 
 fn summary(found: &CheckResult) -> String {

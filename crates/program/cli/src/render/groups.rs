@@ -1,8 +1,8 @@
 //! Groups and resources as text.
 
-use super::{facts, lapse, or_dash, state, wrap};
+use super::{facts, lapse, or_dash, protection, state, wrap};
 use crate::commands::resource::Placed;
-use crate::paint::clean;
+use crate::paint::{Tone, clean, tone};
 use crate::table::table;
 use api::{GroupShown, ResourceShown};
 
@@ -14,9 +14,17 @@ pub(crate) fn list(groups: &[GroupShown], width: Option<u16>) -> String {
     let row = |group: &GroupShown| {
         let resources = group.resources.len().to_string();
         let owner = or_dash(owners_with_roles(group).as_deref());
-        vec![clean(&group.name), state(&group.state), owner, resources, clean(&group.reason)]
+        let reason = group.degraded.as_ref().unwrap_or(&group.reason);
+        vec![clean(&group.name), group_state(group), owner, resources, clean(reason)]
     };
     table(&["GROUP", "STATE", "OWNER", "RESOURCES", "REASON"], groups.iter().map(row).collect(), width)
+}
+
+fn group_state(group: &GroupShown) -> String {
+    match group.degraded {
+        Some(_) if group.state == "online" => tone("degraded", Tone::Doubt),
+        _ => state(&group.state),
+    }
 }
 
 /// One group, in full.
@@ -28,6 +36,9 @@ pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
         ("generation", group.generation.to_string()),
         ("reason", clean(&group.reason)),
     ];
+    if let Some(reason) = &group.degraded {
+        lines.push(("degraded", tone(&clean(reason), Tone::Doubt)));
+    }
     if let Some(guard) = &group.protected_by {
         lines.push(("protected by", clean(guard)));
     }
@@ -36,6 +47,7 @@ pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
     }
     let mut text = facts(&lines, width);
     text.push_str(&takeover(group, width));
+    text.push_str(&forecast(group, width));
     if !group.resources.is_empty() {
         let row = |resource: &ResourceShown| {
             let reason = or_dash(resource.reason.as_deref());
@@ -46,6 +58,12 @@ pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
         text.push_str(&table(&["RESOURCE", "TYPE", "STATE", "REASON"], rows, width));
     }
     text
+}
+
+/// The group's forecast as a paragraph; empty if it does not run.
+pub(crate) fn forecast(group: &GroupShown, width: Option<u16>) -> String {
+    let details = group.protection.as_ref().map(|forecast| protection::details(&group.name, forecast, width));
+    details.filter(|text| !text.is_empty()).map(|text| format!("\n{text}")).unwrap_or_default()
 }
 
 /// How long a takeover waits, and why, in lines of its own.

@@ -57,6 +57,8 @@ pub(crate) fn three_nodes() -> Status {
         takeover_bound_ms: None,
         takeover: None,
         if_lost: None,
+        protection: None,
+        degraded: None,
         resources: vec![resource("ip", "ip-address"), resource("site", "web-site")],
     };
     Status {

@@ -1,6 +1,6 @@
 //! The status as text: who this is, what it can do, who is there, what needs a person.
 
-use super::{apply, facts, groups, nodes, wrap};
+use super::{facts, groups, nodes, protection, wrap};
 use crate::paint::{Tone, clean, tone};
 use crate::table::table;
 use api::{Alarm, Phase, Quorum, Status};
@@ -17,7 +17,7 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
     }
     if status.cluster.is_some() {
         let list = groups::list(&status.groups, width);
-        blocks.push(format!("{list}{}", if_lost(status, width)));
+        blocks.push(format!("{list}{}", forecast(status, width)));
         blocks.push(alarms(&status.alarms, width));
     }
     if let Some(next) = next(status) {
@@ -79,8 +79,14 @@ fn quorum(quorum: &Quorum) -> String {
     format!("{word}: {} of {} votes present, {} needed{missing}", quorum.present, quorum.votes, quorum.needed)
 }
 
-/// What becomes of the groups of a lost node.
-fn if_lost(status: &Status, width: Option<u16>) -> String {
+/// The forecast of each group, and a warning if the cluster itself cannot lose a voter.
+fn forecast(status: &Status, width: Option<u16>) -> String {
+    let groups =
+        status.groups.iter().filter_map(|group| Some((group.name.as_str(), group.protection.as_ref()?)));
+    protection::summary(groups, width) + &quorum_warning(status, width)
+}
+
+fn quorum_warning(status: &Status, width: Option<u16>) -> String {
     let Quorum { has, present, needed, .. } = status.quorum;
     if has && present <= needed && status.nodes.len() > 1 {
         let more = match status.nodes.len() == 2 && status.quorum.witness.is_none() {
@@ -98,8 +104,7 @@ fn if_lost(status: &Status, width: Option<u16>) -> String {
         };
         return format!("{}\n", tone(&wrap(&line, width, 2), Tone::Doubt));
     }
-    let expected: Vec<_> = status.groups.iter().filter_map(|group| group.if_lost.clone()).collect();
-    apply::takeovers(&expected, width)
+    String::new()
 }
 
 fn not_ready(status: &Status, width: Option<u16>) -> String {

@@ -28,10 +28,10 @@ pub struct Review {
 pub fn page(frame: &Frame, review: &Review) -> Markup {
     let answer = &review.answer;
     let is_touched = |group: &String| review.effects.iter().any(|effect| effect.group == *group);
-    let waiting =
-        answer.takeovers.iter().filter(|it| it.after_ms.is_none() && !it.fenced && is_touched(&it.group));
-    let waiting =
-        waiting.map(|it| format!("If its node is lost, {} waits for a person: {}", it.group, it.reason));
+    let is_at_risk =
+        |state| matches!(state, api::ProtectionState::Unprotected | api::ProtectionState::ByDesign);
+    let waiting = answer.protection.iter().filter(|(group, it)| is_at_risk(it.state) && is_touched(group));
+    let waiting = waiting.map(|(group, it)| format!("{group} would be unprotected: {}", it.reason));
     let notes: Vec<String> = answer.interrupts.iter().cloned().chain(waiting).collect();
     let main = html! {
         @if answer.changed {

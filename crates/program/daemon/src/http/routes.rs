@@ -137,6 +137,7 @@ fn members() -> Router<Arc<Node>> {
         .route(peer_paths::LEASE, post(execution::lease))
         .route(peer_paths::REPORT, post(execution::report))
         .route(peer_paths::GROUPS, post(execution::groups))
+        .route(peer_paths::FAILOVER_PROBE, post(execution::failover_probe))
         .route(peer_paths::RESOURCE, post(resources::on_this_node))
         .route(peer_paths::NOTE, post(execution::note))
         .route(peer_paths::NOTES, post(execution::notes))

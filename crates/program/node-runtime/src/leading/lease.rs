@@ -6,16 +6,15 @@
 
 use crate::node::{Node, TheEngine};
 use crate::running::lease::settings_of;
-use execution::expected_takeover::ExpectedTakeover;
 use execution::protection;
 use lease::authority::Applied;
 use lease::{Authority, Clocks, Mark, Ownership, Stage, Takeover, TakeoverObstacle, Voter, Wait};
 use membership::timers::Timers;
-use model::desired::{ClusterSpec, GroupSpec, Profile, ResourceSpec};
+use model::desired::Profile;
 use model::stored::{
-    Actor, ClusterState, Command, CopyRecord, CopyStage, Heartbeat, LeaseGrant, LeaseRequest, NeedRecord,
+    Actor, ClusterState, Command, CopyRecord, CopyStage, Heartbeat, LeaseGrant, LeaseRequest,
 };
-use model::{Generation, GroupName, Moment, NodeId, ResourceName, Revision, Timestamp};
+use model::{GroupName, Moment, NodeId, ResourceName, Revision};
 use node_data::clock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -238,37 +237,6 @@ fn shares(state: &ClusterState) -> impl Iterator<Item = (Share, Ownership)> + '_
             ((group.clone(), *node), ownership)
         })
     })
-}
-
-/// Why nobody would take a group over by himself from a node that is lost with it; none if somebody would.
-#[must_use]
-pub fn kept_if_lost(state: &ClusterState, group: &GroupSpec, node: NodeId) -> Option<String> {
-    let known = state.groups.get(&group.name).and_then(|record| record.copies.get(&node));
-    let needs = |one: &ResourceSpec| NeedRecord { resource: one.name.clone(), exclusive: one.exclusive };
-    let future = || CopyRecord {
-        generation: Generation(0),
-        stage: CopyStage::Held,
-        primary: false,
-        needs: group.resources.iter().map(needs).collect(),
-        since: Timestamp::default(),
-        follows: false,
-    };
-    let copy = known.cloned().unwrap_or_else(future);
-    let Wait::Never(lack) = wait(state, &group.name, node, &copy) else { return None };
-    if state.has_fence(node) {
-        return None;
-    }
-    let bound = bound(state, state.spec.profile, &group.name, node, &copy);
-    let remedy = bound.decisive().and_then(|resource| resource.shorter.first());
-    Some(remedy.map_or_else(|| lack.to_string(), |remedy| format!("{lack} (sooner with {remedy})")))
-}
-
-/// The takeovers to expect with this file, whose timers are in force once no lease of others is left.
-#[must_use]
-pub fn expected_takeovers(state: &ClusterState, spec: &ClusterSpec) -> Vec<ExpectedTakeover> {
-    let settings =
-        settings_of(&Timers::for_profile(spec.profile), spec.stall_policy, spec.assume_pause_below_ms);
-    execution::expected_takeover::expected_takeovers(&settings, state, spec, clock::wall())
 }
 
 /// How long a successor waits; while the profile is being changed, as long as the longer one says.

@@ -1,7 +1,6 @@
 //! The planner's input, made of the database, the heartbeats and the reports of nodes.
 
 use super::now;
-use crate::leading::lease;
 use crate::node::Node;
 use execution::Reports;
 use model::stored::{ClusterState, CopyRecord, NodeIntent, NodeRecord, ReadinessDegree};
@@ -49,7 +48,15 @@ pub fn view(node: &Node, state: &ClusterState, reports: &Reports) -> View {
     };
     let witness = witness.flat_map(|(id, record)| met_at(*id, record)).collect();
     let only_voter = only_voter(node, state);
-    View { now: now(), nodes: nodes.collect(), groups, old_defaults: !state.speaks(2), witness, only_voter }
+    View {
+        now: now(),
+        nodes: nodes.collect(),
+        groups,
+        old_defaults: !state.speaks(2),
+        witness,
+        only_voter,
+        ..View::default()
+    }
 }
 
 /// The one of two nodes that has the only vote.
@@ -88,21 +95,6 @@ pub fn occupied(node: &Node, state: &ClusterState, reports: &Reports) -> Vec<Not
         node.leading.leases.takeover_of_resource(node, state, group, owner, one)
     };
     execution::occupied::occupied(state, reports, |id| node.is_up(id), takeover)
-}
-
-/// As [`view`], with the terms of every takeover that there might be: for hypotheses.
-pub fn view_for_hypotheses(node: &Node, state: &ClusterState, reports: &Reports) -> View {
-    let mut view = view(node, state, reports);
-    for group in &state.spec.groups {
-        let members = state.nodes.iter();
-        let kept = members
-            .filter_map(|(id, member)| Some((member.name.clone(), lease::kept_if_lost(state, group, *id)?)));
-        let kept: BTreeMap<_, _> = kept.collect();
-        if !kept.is_empty() {
-            view.groups.entry(group.name.clone()).or_default().kept_if_lost = kept;
-        }
-    }
-    view
 }
 
 /// The members in the order of joining, and how each stands.

@@ -3,12 +3,13 @@
 //! Whose they are is in the database, on every node. What runs, nodes tell their leader; so another node asks
 //! the leader for this part, and where no leader answers, says what it knows of itself.
 
-use crate::leading::lease;
+use crate::forecast::{self, to_api};
+use crate::leading::{concerns, lease};
 use crate::node::Node;
 use crate::planning::view;
 use ::lease::bound::Protection;
-use api::{Alarm, ExpectedTakeover, GroupShown, ResourceShown};
-use execution::expected_takeover::ExpectedTakeover as Expected;
+use api::{Alarm, GroupShown, ResourceShown};
+use execution::forecast::{Forecast, GroupForecast};
 use execution::{CopyReport, Report, Reports, ResourceReport, protection};
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, CopyRecord, GroupRecord};
@@ -54,7 +55,10 @@ pub async fn groups_here(node: &Arc<Node>) -> ClusterGroups {
         let leads = crate::planning::leads(&here);
         let mut alarms = if leads { super::alarms::not_safe(&here) } else { Vec::new() };
         alarms.extend(super::alarms::slow_witness(&here));
-        ClusterGroups { groups: shown_groups(&here), alarms }
+        let forecast = forecast::current(&here).unwrap_or_default();
+        let groups = shown_groups(&here, &forecast);
+        alarms.extend(forecast_alarms(&here, &forecast, &groups));
+        ClusterGroups { groups, alarms }
     });
     match shown.await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(shown) => shown,
@@ -106,9 +110,17 @@ fn show_each<R>(node: &Node, show: impl Fn(&Known<'_>, &GroupSpec, &GroupRecord)
     state.spec.groups.iter().map(|spec| show(&known, spec, record(spec))).collect()
 }
 
-/// The groups as this node knows them.
-pub fn shown_groups(node: &Node) -> Vec<GroupShown> {
-    show_each(node, |known, spec, record| known.group(spec, record))
+fn shown_groups(node: &Node, forecast: &Forecast) -> Vec<GroupShown> {
+    show_each(node, |known, spec, record| known.group(spec, record, forecast.get(&spec.name)))
+}
+
+/// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
+fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupShown]) -> Vec<Alarm> {
+    let waiting = concerns::not_safe(node, &node.state());
+    let failed = groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial"));
+    let with_alarm: BTreeSet<&str> =
+        failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|it| it.0.as_str())).collect();
+    forecast::alarms(node, forecast, |group| with_alarm.contains(group.as_str()))
 }
 
 /// The state of each group in a word, and the reason.
@@ -155,7 +167,7 @@ impl Known<'_> {
         shown.collect()
     }
 
-    fn group(&self, spec: &GroupSpec, record: &GroupRecord) -> GroupShown {
+    fn group(&self, spec: &GroupSpec, record: &GroupRecord, forecast: Option<&GroupForecast>) -> GroupShown {
         let (node, state) = (self.node, self.state);
         let resources = self.resources(spec);
         let owner = record.copies.iter().next();
@@ -187,7 +199,9 @@ impl Known<'_> {
                     false => bound.to_string(),
                 }
             }),
-            if_lost: self.if_lost(spec, record),
+            if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
+            protection: forecast.map(to_api::protection),
+            degraded: forecast.and_then(|forecast| forecast.health.degradation()).map(str::to_owned),
             primaries: self.primaries(spec),
             resources,
         }
@@ -200,40 +214,6 @@ impl Known<'_> {
             .iter()
             .filter(|report| report.groups.get(&spec.name).is_some_and(|copy| copy.primary));
         Some(promoted.map(|report| self.node.book.name(report.node)).collect())
-    }
-
-    /// The takeover of a group that somebody owns and another node may have.
-    fn if_lost(&self, spec: &GroupSpec, record: &GroupRecord) -> Option<ExpectedTakeover> {
-        let state = self.state;
-        let (id, copy) = record.copies.iter().next()?;
-        let others = state.nodes.iter().filter(|(other, member)| *other != id && member.confirmed);
-        let possible = |name| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
-        if spec.policy.clones.is_some() || !others.into_iter().any(|(_, other)| possible(&other.name)) {
-            return None;
-        }
-        let home = execution::overview::home(state, spec, record);
-        let expected = match spec.local_database().filter(|_| home.is_some()) {
-            Some(database) => Expected::with_local_data(&spec.name, &database.name),
-            None => {
-                let bound = lease::bound(state, state.spec.profile, &spec.name, *id, copy);
-                let fenced = matches!(bound.wait(), ::lease::Wait::Never(_)) && state.has_fence(*id);
-                Expected { fenced, ..Expected::new(&spec.name, &bound) }
-            }
-        };
-        Some(shown_takeover(&expected))
-    }
-}
-
-/// An expected takeover, as the API has it.
-#[must_use]
-pub fn shown_takeover(expected: &Expected) -> ExpectedTakeover {
-    ExpectedTakeover {
-        group: expected.group.to_string(),
-        after_ms: protection::wait_ms(expected.wait),
-        reason: expected.reason(),
-        next: expected.next_command(),
-        shorter_with: expected.shorter.first().map(ToString::to_string),
-        fenced: expected.fenced,
     }
 }
 

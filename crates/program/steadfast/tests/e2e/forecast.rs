@@ -1,7 +1,52 @@
-//! `plan --if` and `check` say what happens when a node is lost, for each kind of protection.
+//! `apply`, `status`, `plan --if` and `check` forecast what happens when a node is lost, and lost protection is an alarm.
 
-use crate::e2e::cluster::{eventually, wait_for};
-use crate::e2e::failover::{ADDRESS, is_online_on, online_on};
+use crate::e2e::cluster::eventually;
+use crate::e2e::failover::{ADDRESS, is_online_on};
+use crate::e2e::witness;
+use api::{Protection, ProtectionState, Status};
+use events::{GroupAlarmCleared, GroupUnprotected};
+
+fn protection<'s>(status: &'s Status, group: &str) -> Option<&'s Protection> {
+    status.groups.iter().find(|it| it.name == group)?.protection.as_ref()
+}
+
+fn has_forecast(status: &Status, state: ProtectionState, words: &str) -> bool {
+    protection(status, "web").is_some_and(|it| it.state == state && it.reason.contains(words))
+}
+
+#[test]
+fn maintenance_mode_and_a_link_that_the_leader_does_not_use_cost_the_protection() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, witness] = witness::pair(&cluster);
+    n1.apply(witness::FILE).ok();
+    n2.until("protection", |status| {
+        has_forecast(status, ProtectionState::Protected, "takes over after 1.4 s")
+    });
+
+    n1.ok("maintenance on");
+    n2.until("no protection", |status| {
+        has_forecast(status, ProtectionState::Unprotected, "maintenance mode is on")
+    });
+    let check = n2.run("check").exited(3).stdout;
+    assert!(check.contains("is down, and no node takes over"), "{check}");
+
+    let leader = cluster.led_by_one_of(&[n1, n2]);
+    let follower = if leader.name() == "n1" { n2 } else { n1 };
+    cluster.lab().cut(lab::Traffic::between(follower.host(), witness.host())).unwrap();
+    let cause = format!("{} cannot get the tiebreaker's vote", follower.name());
+    leader.until("the cut link in the forecast", |status| {
+        has_forecast(status, ProtectionState::Unprotected, &cause)
+    });
+    leader.ok("maintenance off");
+    let alarm = |it: &api::Alarm| it.event == GroupUnprotected::ENTRY.id && it.text.contains(&cause);
+    leader.until("an alarm", |status| status.alarms.iter().any(alarm));
+
+    cluster.lab().heal().unwrap();
+    leader.until("no alarm", |status| {
+        status.alarms.is_empty() && has_forecast(status, ProtectionState::Protected, "")
+    });
+    leader.tells(GroupAlarmCleared::ENTRY);
+}
 
 #[test]
 fn the_forecast_of_a_lost_node_is_what_happens() {
@@ -16,10 +61,10 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
          exclusive = \"process\"\n"
     );
     let said = [
-        "another one starts none at once\n",
-        "another one starts gate after 1.4 s\n",
-        "process stays down until you run `steadfast node confirm-down NODE`:\n  process/app: `exclusive = \"process\"`",
-        "sooner with `exclusive = \"gate\"`",
+        "none is protected: if n3 is lost, n2 takes over at once\n",
+        "gate is protected: if n3 is lost, n1 takes over after 1.4 s\n",
+        "process is unprotected by design: if n3 is lost, it stays down: app: `exclusive = \"process\"`",
+        "after that loss, run `steadfast node confirm-down n3`\n  remedy: ",
     ];
     n1.write_file("/root/next.toml", &file);
     eventually("all nodes have said what protects their groups, and apply tells it", || {
@@ -39,9 +84,14 @@ fn the_forecast_of_a_lost_node_is_what_happens() {
     assert_eq!(forecast, [true, true, false], "{plan:#}");
     let check = n1.run("check").exited(3).stdout;
     assert!(check.contains("if n3 is lost") && check.contains("process would be down"), "{check}");
+    let status = n2.status();
+    let successors = groups.map(|group| protection(&status, group).and_then(|it| it.successor.clone()));
+    assert_eq!(successors, groups.map(|group| plan["placement"][group]["node"].as_str().map(str::to_owned)));
+    assert_eq!(status.alarms, []);
     n3.host().kill().unwrap();
-    wait_for("the first is taken over", || online_on(n1, "gate").filter(|owner| owner != "n3"));
-    wait_for("the second is taken over", || online_on(n1, "none").filter(|owner| owner != "n3"));
+    for (group, successor) in groups.iter().zip(successors.iter().flatten()) {
+        is_online_on(n1, group, successor);
+    }
     eventually("the third waits for a person", || {
         let groups = n1.try_status().map(|all| all.groups).unwrap_or_default();
         groups.iter().any(|group| group.name == "process" && group.state != "online")

@@ -105,7 +105,7 @@ fn a_database_stays_with_its_data_until_an_administrator_moves_it() {
     }
     let (file, _) = FILE.split_once("command = ").unwrap();
     let file = format!("{file}command = [\"{program}\", \"1000\"]\n").replace("sender", "db");
-    let told = "db stays down until you run `steadfast group move db --to NODE`";
+    let told = "after that loss, run `steadfast group move db --to NODE`";
     n1.write_file("/root/next.toml", &file);
     eventually("apply tells it", || n1.run("apply --dry-run -f /root/next.toml").stderr.contains(told));
     n1.apply(&file).ok();

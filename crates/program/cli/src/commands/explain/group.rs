@@ -21,7 +21,7 @@ pub(super) async fn run(
     let report = planner::explain(&question.spec, &question.view, &group.name)
         .ok_or_else(|| Failure::new(format!("there is no group named `{what}`")))?;
     let width = context.out.width();
-    let is_now = given.file.is_none() && given.at.is_none() && !format.json;
+    let is_now = given.file.is_none() && given.at.is_none() && given.suppose.is_empty() && !format.json;
     let takeover = if is_now { takeover(what, width, context).await } else { String::new() };
     let out = &mut *context.out;
     out.say_block(&question.remarks);
@@ -35,11 +35,12 @@ pub(super) async fn run(
     Ok(Exit::Done)
 }
 
-/// How long a takeover of it would wait, and what protects it. Where no node says so, nothing.
+/// The group's forecast, and the terms of its takeover wait. Empty if no node responds.
 async fn takeover(what: &str, width: Option<u16>, context: &Context<'_>) -> String {
     let Ok(client) = context.client() else { return String::new() };
     let groups = client.groups().await.unwrap_or_default();
-    let found = groups.iter().find(|group| group.name == what);
-    let text = found.map(|group| groups::takeover(group, width)).unwrap_or_default();
-    if text.is_empty() { text } else { format!("\nif its node were lost:\n{text}") }
+    let Some(group) = groups.iter().find(|group| group.name == what) else { return String::new() };
+    let wait = groups::takeover(group, width);
+    let wait = if wait.is_empty() { wait } else { format!("\nlease wait before a takeover:\n{wait}") };
+    groups::forecast(group, width) + &wait
 }

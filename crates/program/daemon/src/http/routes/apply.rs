@@ -3,7 +3,7 @@
 use crate::http::body::Body;
 use crate::http::caller::Administrator;
 use crate::http::problem::Answer;
-use api::{ApplyAnswer, ApplyRequest, Diagnostic, ExpectedTakeover, Export, Problem, ProblemKind};
+use api::{ApplyAnswer, ApplyRequest, Diagnostic, Export, Problem, ProblemKind};
 use axum::Json;
 use axum::extract::State;
 use declaration::{Severity, TypeDescriptions};
@@ -11,9 +11,8 @@ use model::desired::ClusterSpec;
 use model::stored::{Actor, ClusterState, Command, Rejection};
 use model::{ClusterName, Revision};
 use node_runtime::Node;
-use node_runtime::leading::lease;
+use node_runtime::forecast::{self, to_api};
 use node_runtime::problems::internal;
-use node_runtime::status::groups::shown_takeover;
 use node_runtime::types;
 use std::sync::Arc;
 
@@ -33,11 +32,12 @@ pub async fn apply(
     };
     let parsed = parse(&request.text).await?.map_err(|found| invalid(&node, &actor, &request, &found))?;
     let agents = types::descriptions(&node, parsed.asked()).await;
+    let view = super::plan::leader_inputs(&node).await.view;
     let compared = {
         let (state, here, text) = (state.clone(), cluster.name.clone(), request.text.clone());
-        beside_others(move || Compared::new(&state, &here, &agents, parsed, &text)).await?
+        beside_others(move || Compared::new(&state, &here, &agents, parsed, &text, view)).await?
     };
-    let Compared { given, asked, changed, against, warnings, diff, interrupts, takeovers } = compared;
+    let Compared { given, asked, changed, against, warnings, diff, interrupts, forecast } = compared;
     if against.iter().any(|found| found.severity == Severity::Error) {
         return Err(invalid(&node, &actor, &request, &against).into());
     }
@@ -62,9 +62,11 @@ pub async fn apply(
             Command::Configure { cluster: given, spec: asked, text: request.text, if_revision: expected };
         revision = node.write(actor, command).await?.revision;
     }
-    // Where the loss of one more voter stops the cluster, nobody takes anything over. `status` says so.
-    let takeovers = if node.quorum().can_lose_one() { takeovers } else { Vec::new() };
-    Ok(Json(ApplyAnswer { revision: revision.0, changed, diff, interrupts, takeovers, warnings }))
+    let takeovers =
+        forecast.iter().filter_map(|(name, group)| to_api::expected_takeover(name, group)).collect();
+    let protection =
+        forecast.iter().map(|(name, group)| (name.to_string(), to_api::protection(group))).collect();
+    Ok(Json(ApplyAnswer { revision: revision.0, changed, diff, interrupts, takeovers, protection, warnings }))
 }
 
 /// Stores what the file says and members of older versions would have dropped. Called once the cluster has been
@@ -104,7 +106,7 @@ struct Compared {
     warnings: Vec<declaration::Diagnostic>,
     diff: Vec<String>,
     interrupts: Vec<String>,
-    takeovers: Vec<ExpectedTakeover>,
+    forecast: execution::forecast::Forecast,
 }
 
 impl Compared {
@@ -114,6 +116,7 @@ impl Compared {
         agents: &TypeDescriptions,
         parsed: declaration::Parsed,
         text: &str,
+        view: planner::View,
     ) -> Self {
         let members: Vec<_> = state.nodes.values().map(|record| record.name.clone()).collect();
         let mut against = declaration::check_against(&parsed, here, &members);
@@ -125,9 +128,10 @@ impl Compared {
         let spec = if changed { &asked } else { &*state.spec };
         let diff = declaration::diff(&state.spec, spec, changed).lines();
         let interrupts = declaration::interruptions(&state.spec, spec);
-        let takeovers = lease::expected_takeovers(state, spec).iter().map(shown_takeover).collect();
+        let is_valid = against.iter().all(|found| found.severity != Severity::Error);
+        let forecast = if is_valid { forecast::after_apply(state, view, spec) } else { Default::default() };
         let (given, warnings) = (parsed.cluster, parsed.warnings);
-        Self { given, asked, changed, against, warnings, diff, interrupts, takeovers }
+        Self { given, asked, changed, against, warnings, diff, interrupts, forecast }
     }
 }
 

@@ -79,7 +79,7 @@ fn resource_wait(bound: &ResourceBound) -> ResourceWait {
 pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> Answer<CheckResult> {
     let PlanInputs { spec, view, .. } = leader_inputs(&node).await;
     let checked =
-        move || check_failures(&spec, &planner::foresight::settled(&spec, &view), false, &mut |_, _| {});
+        move || check_failures(&spec, &planner::foresight::fully_settled(&spec, view), false, &mut |_, _| {});
     Ok(Json(compute::lengthy(checked).await?))
 }
 

@@ -10,6 +10,7 @@ use execution::{Order, Report, Sequel};
 use model::stored::{LeaseGrant, LeaseRequest};
 use model::{Incarnation, Revision};
 use node_runtime::Node;
+use node_runtime::forecast::probe::{self, ProbeRequest, ProbeResponse};
 use node_runtime::running::notes::{self, OwnNotes};
 use node_runtime::running::notify::{self, Happens};
 use node_runtime::status::groups::ClusterGroups;
@@ -43,6 +44,16 @@ pub(super) async fn report(
 /// The groups as this node knows them.
 pub(super) async fn groups(State(node): State<Arc<Node>>, _: Peer) -> Json<ClusterGroups> {
     Json(node_runtime::status::groups::groups_here(&node).await)
+}
+
+/// The leader asks what this node would lack in a failover.
+pub(super) async fn failover_probe(
+    State(node): State<Arc<Node>>,
+    peer: Peer,
+    Body(request): Body<ProbeRequest>,
+) -> Answer<ProbeResponse> {
+    leader_only(&node, &peer)?;
+    Ok(Json(probe::respond(&node, request).await))
 }
 
 /// The leader wants something done here. Which leader it is does not matter: what is ordered names the

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::State;
 use model::NodeName;
 use node_runtime::Node;
-use node_runtime::planning::{self, view};
+use node_runtime::planning;
 use node_runtime::problems::internal;
 use peer_network::paths;
 use planner::hypothesis::Hypothesis;
@@ -130,15 +130,14 @@ pub(super) fn recorded(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
 
 /// The planner's input as this node has it now.
 pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
-    let (reports, _) = node.leading.reports();
-    let state = node.state();
+    let (state, view) = node_runtime::forecast::inputs_for_hypotheses(node);
     PlanInputs {
         made: None,
         node: node.name().to_string(),
         leads: planning::leads(node),
         revision: state.revision.0,
-        view: view::view_for_hypotheses(node, &state, &reports),
-        spec: node_data::spec_without_live_migration(&state.spec).into_owned(),
+        view,
+        spec: (*state.spec).clone(),
         steps: Vec::new(),
         remarks: node.leading.fences.sharing_power().iter().map(shares_power).collect(),
     }

@@ -24,6 +24,7 @@ pub(super) fn view(draw: &mut Draw<'_>, spec: &ClusterSpec) -> View {
     let names: Vec<NodeName> = (1..=1 + draw.below(4)).map(|number| name("n", number)).collect();
     let nodes = names.iter().map(|name| node(draw, name)).collect();
     let mut view = View {
+        conditions: Default::default(),
         only_voter: None,
         now,
         nodes,

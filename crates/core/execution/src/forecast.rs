@@ -1,0 +1,127 @@
+//! The forecast: whether each group is protected against the loss of a node, by which node, and after how long.
+//!
+//! [`forecast`] is a pure function of the database and the leader's view. It applies the loss of each node to the view and
+//! asks the planner, so it predicts what the leader would decide. `status`, `apply`, `explain`, the console, the metrics and
+//! the alarms show its result; `check` and `plan --if` run the same hypotheses on a view from [`add_takeover_terms`].
+//!
+//! * `terms`: how long a successor waits for a lost node.
+//! * `design`: the same cluster without faults, to tell lost protection from protection that never existed.
+//! * `health`: whether a group runs as configured.
+//! * [`alarms`]: when these findings become alarms.
+
+pub mod alarms;
+mod design;
+mod health;
+mod losses;
+mod terms;
+
+pub use health::Health;
+pub use losses::{LossOutcome, NodeLoss};
+pub use terms::{BoundOf, TakeoverTerms, add_takeover_terms};
+
+use design::Design;
+use model::GroupName;
+use model::desired::{ClusterSpec, GroupSpec};
+use model::stored::ClusterState;
+use planner::View;
+use planner::foresight::fully_settled;
+use planner::impact::Baseline;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use terms::Owners;
+
+/// The forecast for every group of the configuration.
+pub type Forecast = BTreeMap<GroupName, GroupForecast>;
+
+/// Whether a group survives the loss of any one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProtectionState {
+    /// It does, without an administrator.
+    Protected,
+    /// It does not, because of a fault or an administrator's action.
+    Unprotected,
+    /// It does not, and would not with this configuration and equipment even if nothing were wrong.
+    ByDesign,
+    /// It does not run.
+    Inactive,
+}
+
+/// The forecast for one group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupForecast {
+    /// Whether it runs as configured now.
+    pub health: Health,
+    /// Whether it survives the loss of any one node.
+    pub protection: ProtectionState,
+    /// The nodes whose loss affects it. The first one is the most important: a loss that it does not survive, otherwise
+    /// the loss of its owner or primary.
+    pub losses: Vec<NodeLoss>,
+    /// The terms of a takeover from its owner; `None` for a clone, and if no other node may run it.
+    pub terms: Option<TakeoverTerms>,
+}
+
+/// The inputs of a forecast.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// The cluster database.
+    pub state: &'a ClusterState,
+    /// The leader's view, with its failover conditions.
+    pub view: &'a View,
+    /// Computes the takeover bound of an ownership.
+    pub bound_of: BoundOf,
+    /// The groups that have been protected under the current configuration.
+    pub were_protected: &'a BTreeSet<GroupName>,
+}
+
+/// Forecasts the loss of each node. Costs one plan for each node, and as many again if a group is not protected.
+#[must_use]
+pub fn forecast(inputs: Inputs<'_>) -> Forecast {
+    let Inputs { state, view, bound_of, were_protected } = inputs;
+    let mut baseline = Baseline::new(&state.spec, view);
+    let terms = terms::add_terms(state, &mut baseline.view, bound_of, Owners::Current);
+    let mut losses = losses::node_losses(state, &baseline, &terms);
+    let design = Design::new(state, view, bound_of);
+    let of_group = |group: &GroupSpec| {
+        let health = health::health(group, view, &baseline, &design);
+        let losses = losses.remove(&group.name).unwrap_or_default();
+        let fatal = losses.iter().filter(|loss| loss.is_fatal).count();
+        let is_lost = || were_protected.contains(&group.name) || fatal > design.fatal_losses(&group.name);
+        let protection = match fatal {
+            _ if !health.provides_service() || !baseline.serving.contains_key(&group.name) => {
+                ProtectionState::Inactive
+            }
+            0 => ProtectionState::Protected,
+            _ if is_lost() => ProtectionState::Unprotected,
+            _ => ProtectionState::ByDesign,
+        };
+        let losses = if protection == ProtectionState::Inactive { Vec::new() } else { losses };
+        let terms = terms::of_owner(state, group, view, &terms, bound_of);
+        (group.name.clone(), GroupForecast { health, protection, losses, terms })
+    };
+    state.spec.groups.iter().map(of_group).collect()
+}
+
+/// The forecast for a new configuration, once its groups run. `view` is the leader's view before the change.
+#[must_use]
+pub fn forecast_after_apply(
+    state: &ClusterState,
+    mut view: View,
+    spec: &ClusterSpec,
+    bound_of: BoundOf,
+) -> Forecast {
+    let mut next = ClusterState { spec: Arc::new(spec.clone()), longest_profile: None, ..state.clone() };
+    let resources =
+        |spec: &'_ ClusterSpec, name: &GroupName| spec.group(name).map(|group| group.resources.clone());
+    for (name, record) in &mut next.groups {
+        if resources(&state.spec, name) != resources(spec, name) {
+            // Its protection will follow the new resources, and its failures will be cleared.
+            record.copies.clear();
+            view.groups.entry(name.clone()).or_default().failures.clear();
+        }
+    }
+    let view = fully_settled(spec, view);
+    forecast(Inputs { state: &next, view: &view, bound_of, were_protected: &BTreeSet::new() })
+}
+
+#[cfg(test)]
+mod tests;

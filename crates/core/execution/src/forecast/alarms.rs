@@ -1,0 +1,138 @@
+//! Turns forecasts into alarms: a condition that lasts is raised once, and cleared as soon as it ends.
+
+use super::{Forecast, GroupForecast, Health, ProtectionState};
+use model::stored::ClusterState;
+use model::{GroupName, Moment};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+/// A condition must last this long before it is an alarm, so that a takeover or a move raises none. With the probes and the
+/// forecast interval, an alarm follows its cause within 30 s.
+pub const ALARM_DELAY: Duration = Duration::from_secs(12);
+
+/// A condition of a group that needs an administrator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// It is meant to run, and does not.
+    Down,
+    /// A clone lacks a primary or an instance.
+    Degraded,
+    /// It has lost its protection.
+    Unprotected,
+}
+
+impl Condition {
+    /// All conditions, the worst first.
+    pub const ALL: [Self; 3] = [Self::Down, Self::Degraded, Self::Unprotected];
+
+    /// The reason for this condition, if the group is in it.
+    #[must_use]
+    pub fn reason(self, group: &GroupForecast) -> Option<&str> {
+        match (self, &group.health) {
+            (Self::Down, Health::Down(reason)) => Some(reason),
+            (Self::Degraded, health) => health.degradation(),
+            (Self::Unprotected, _) if group.protection == ProtectionState::Unprotected => {
+                group.losses.first().map(|loss| loss.reason.as_str())
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether a worse condition hides this one, so that it is not known to have ended.
+    fn is_hidden(self, group: &GroupForecast) -> bool {
+        match group.health {
+            Health::Down(_) => self != Self::Down,
+            Health::NoPrimary(_) => self == Self::Unprotected,
+            _ => false,
+        }
+    }
+}
+
+/// A change of an alarm, which is logged as an event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Transition {
+    /// The condition has lasted for [`ALARM_DELAY`], for this reason.
+    Raised(GroupName, Condition, String),
+    /// The condition has ended.
+    Cleared(GroupName, Condition),
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    Pending(Moment),
+    Raised,
+}
+
+/// The alarms of groups, on the leader.
+#[derive(Debug, Default)]
+pub struct GroupAlarms(BTreeMap<(GroupName, Condition), Stage>);
+
+impl GroupAlarms {
+    /// Takes in the latest forecast.
+    pub fn update(&mut self, now: Moment, forecast: &Forecast) -> Vec<Transition> {
+        let mut transitions = Vec::new();
+        self.0.retain(|(name, condition), stage| {
+            let lasts = |group| condition.reason(group).is_some() || condition.is_hidden(group);
+            let lasts = forecast.get(name).is_some_and(lasts);
+            if !lasts && matches!(stage, Stage::Raised) {
+                transitions.push(Transition::Cleared(name.clone(), *condition));
+            }
+            lasts
+        });
+        for (name, group) in forecast {
+            for condition in Condition::ALL {
+                let Some(reason) = condition.reason(group) else { continue };
+                let stage = self.0.entry((name.clone(), condition)).or_insert(Stage::Pending(now));
+                if matches!(*stage, Stage::Pending(since) if now.since(since) >= ALARM_DELAY) {
+                    *stage = Stage::Raised;
+                    transitions.push(Transition::Raised(name.clone(), condition, reason.to_owned()));
+                }
+            }
+        }
+        transitions
+    }
+
+    /// The raised alarms that still hold in this forecast, with their reasons.
+    pub fn active<'a>(
+        &'a self,
+        forecast: &'a Forecast,
+    ) -> impl Iterator<Item = (&'a GroupName, Condition, &'a str)> {
+        let raised = self.0.iter().filter(|(_, stage)| matches!(stage, Stage::Raised));
+        raised.filter_map(|((name, condition), _)| {
+            Some((name, *condition, condition.reason(forecast.get(name)?)?))
+        })
+    }
+}
+
+/// The groups that have been protected since the configuration or the membership last changed.
+///
+/// A node can lose equipment, such as a watchdog, so that the cluster looks as if it had been designed without it. This
+/// record keeps such a group's alarm. The leader sends it to the other voters, so it outlives a change of leader.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProtectionHistory {
+    /// A hash of the configuration's text and the members.
+    design: u64,
+    groups: BTreeSet<GroupName>,
+}
+
+impl ProtectionHistory {
+    /// The groups that have been protected under the current design. Forgets them if that has changed.
+    pub fn groups(&mut self, state: &ClusterState) -> &BTreeSet<GroupName> {
+        let mut hasher = DefaultHasher::new();
+        state.declaration.hash(&mut hasher);
+        state.members().for_each(|(id, _)| id.0.hash(&mut hasher));
+        if std::mem::replace(&mut self.design, hasher.finish()) != self.design {
+            self.groups.clear();
+        }
+        &self.groups
+    }
+
+    /// Records the protected groups of a forecast that was made with the result of [`Self::groups`].
+    pub fn record(&mut self, forecast: &Forecast) {
+        let protected = forecast.iter().filter(|(_, group)| group.protection == ProtectionState::Protected);
+        self.groups.extend(protected.map(|(name, _)| name.clone()));
+    }
+}

@@ -1,0 +1,90 @@
+//! The cluster as designed: the same configuration and equipment, with every member up, no failure, no maintenance mode
+//! and no drained node. What it cannot do either is no reason for an alarm.
+
+use super::losses::node_losses;
+use super::terms::{BoundOf, Owners, add_terms};
+use model::GroupName;
+use model::desired::ClusterSpec;
+use model::stored::ClusterState;
+use planner::foresight::fully_settled;
+use planner::impact::Baseline;
+use planner::{FailoverConditions, NodeView, Standing, View};
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+/// Computed on first use: most forecasts find nothing wrong, and never need it.
+pub(super) struct Design<'a> {
+    state: &'a ClusterState,
+    live: &'a View,
+    bound_of: BoundOf,
+    spec: Cow<'a, ClusterSpec>,
+    view: OnceCell<View>,
+    fatal_losses: OnceCell<BTreeMap<GroupName, usize>>,
+}
+
+impl<'a> Design<'a> {
+    pub(super) fn new(state: &'a ClusterState, live: &'a View, bound_of: BoundOf) -> Self {
+        let spec = match state.spec.maintenance {
+            true => Cow::Owned(ClusterSpec { maintenance: false, ..(*state.spec).clone() }),
+            false => Cow::Borrowed(&*state.spec),
+        };
+        Self { state, live, bound_of, spec, view: OnceCell::new(), fatal_losses: OnceCell::new() }
+    }
+
+    pub(super) fn spec(&self) -> &ClusterSpec {
+        &self.spec
+    }
+
+    /// How many instances of a group would run.
+    pub(super) fn instances(&self, group: &GroupName) -> usize {
+        self.view().groups.get(group).map_or(0, |known| known.copies.len())
+    }
+
+    /// For how many nodes the group would not survive their loss.
+    pub(super) fn fatal_losses(&self, group: &GroupName) -> usize {
+        let all = self.fatal_losses.get_or_init(|| {
+            let mut baseline = Baseline::new(&self.spec, self.view());
+            let terms = add_terms(self.state, &mut baseline.view, self.bound_of, Owners::Restarted);
+            let losses = node_losses(self.state, &baseline, &terms).into_iter();
+            losses
+                .map(|(group, losses)| (group, losses.iter().filter(|loss| loss.is_fatal).count()))
+                .collect()
+        });
+        all.get(group).copied().unwrap_or(0)
+    }
+
+    fn view(&self) -> &View {
+        self.view.get_or_init(|| fully_settled(&self.spec, self.without_faults()))
+    }
+
+    fn without_faults(&self) -> View {
+        let network = || BTreeMap::from([("1".to_owned(), IpAddr::V4(Ipv4Addr::UNSPECIFIED))]);
+        let members = self.live.nodes.iter().filter(|node| node.standing != Standing::Joining);
+        let healthy = |node: &NodeView| NodeView {
+            attributes: node.attributes.clone(),
+            networks: network(),
+            ..NodeView::new(node.name.clone(), Standing::Up)
+        };
+        let has_tiebreaker = !self.state.witnesses.is_empty();
+        let mut view = View {
+            nodes: members.map(healthy).collect(),
+            witness: if has_tiebreaker { network() } else { BTreeMap::new() },
+            only_voter: self.live.only_voter.clone().filter(|_| !has_tiebreaker),
+            conditions: FailoverConditions::default(),
+            ..self.live.clone()
+        };
+        let is_available =
+            |name| self.live.nodes.iter().any(|node| node.name == name && node.standing.is_available());
+        for known in view.groups.values_mut() {
+            (known.maintenance, known.failures, known.failovers) = (false, Vec::new(), Vec::new());
+            known.copies.retain(|copy| copy.owned && is_available(copy.node.clone()));
+            for copy in &mut known.copies {
+                copy.promotion = Some(0);
+                copy.resources.values_mut().for_each(|state| *state = planner::State::Online);
+            }
+        }
+        view
+    }
+}

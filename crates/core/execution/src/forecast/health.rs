@@ -1,0 +1,98 @@
+//! Whether a group runs as its configuration demands.
+
+use super::design::Design;
+use model::desired::{GroupSpec, When};
+use planner::impact::Baseline;
+use planner::{CopyView, View};
+use std::collections::BTreeSet;
+
+/// The state of a group compared with its configuration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Health {
+    /// It runs as configured.
+    Healthy,
+    /// It is not meant to run now.
+    Stopped,
+    /// It is meant to run and does not, for this reason.
+    Down(String),
+    /// A clone with roles runs without any primary, for this reason.
+    NoPrimary(String),
+    /// A clone has fewer instances or primaries than configured, for this reason.
+    Degraded(String),
+}
+
+impl Health {
+    /// Whether clients can use the group.
+    #[must_use]
+    pub fn provides_service(&self) -> bool {
+        matches!(self, Self::Healthy | Self::Degraded(_))
+    }
+
+    /// Why a running clone is degraded.
+    #[must_use]
+    pub fn degradation(&self) -> Option<&str> {
+        match self {
+            Self::NoPrimary(reason) | Self::Degraded(reason) => Some(reason),
+            Self::Healthy | Self::Stopped | Self::Down(_) => None,
+        }
+    }
+}
+
+pub(super) fn health(group: &GroupSpec, view: &View, baseline: &Baseline<'_>, design: &Design<'_>) -> Health {
+    let known = view.groups.get(&group.name);
+    let is_available =
+        |copy: &&CopyView| view.nodes.iter().any(|n| n.name == copy.node && n.standing.is_available());
+    let copies = known.into_iter().flat_map(|known| &known.copies).filter(is_available);
+    let running: Vec<&CopyView> = copies.filter(|copy| copy.is_running(group)).collect();
+    let reason = baseline.reasons.get(&group.name).map_or("", String::as_str);
+    if running.is_empty() {
+        return match baseline.serving.contains_key(&group.name) {
+            _ if is_meant_to_be_stopped(group, view, design) => Health::Stopped,
+            true => Health::Down(format!("its start has not finished ({reason})")),
+            false => Health::Down(reason.to_owned()),
+        };
+    }
+    let Some(clones) = group.policy.clones.filter(|_| !known.is_some_and(|known| known.wanted_offline))
+    else {
+        return Health::Healthy;
+    };
+    let (instances, primaries) =
+        (design.instances(&group.name), running.iter().filter(|copy| copy.primary).count());
+    let wanted_primaries = instances.min(clones.primaries as usize);
+    if primaries == 0 && clones.primaries > 0 {
+        Health::NoPrimary(format!("it has no primary: {reason}"))
+    } else if running.len() < instances {
+        let mut failures = known.into_iter().flat_map(|known| &known.failures);
+        let failed = failures.rfind(|failure| running.iter().all(|copy| copy.node != failure.node));
+        let cause = failed.map(|failure| format!("; `{}` failed on {}", failure.resource, failure.node));
+        Health::Degraded(format!(
+            "{} of {instances} instances run{}",
+            running.len(),
+            cause.unwrap_or_default()
+        ))
+    } else if primaries < wanted_primaries {
+        Health::Degraded(format!("it has {primaries} of {wanted_primaries} primaries"))
+    } else {
+        Health::Healthy
+    }
+}
+
+/// Whether an administrator or a schedule keeps the group offline, directly or through a group that it needs.
+fn is_meant_to_be_stopped(group: &GroupSpec, view: &View, design: &Design<'_>) -> bool {
+    let is_offline = |group: &GroupSpec| {
+        group.policy.unmanaged || view.groups.get(&group.name).is_some_and(|known| known.wanted_offline)
+    };
+    if is_offline(group) {
+        return true;
+    }
+    let (mut pending, mut visited) = (vec![group], BTreeSet::new());
+    while let Some(next) = pending.pop() {
+        if is_offline(next) || next.policy.rules.iter().any(|rule| rule.when != When::default()) {
+            return design.instances(&group.name) == 0;
+        }
+        let needed = next.policy.start_after.iter().flat_map(|any| any.names()).chain(&next.policy.runs_with);
+        let unvisited = needed.filter(|target| visited.insert(&target.group));
+        pending.extend(unvisited.filter_map(|target| design.spec().group(&target.group)));
+    }
+    false
+}

@@ -1,0 +1,178 @@
+//! The loss of each node, and its outcome for each group.
+
+use super::terms::{TakeoverTerms, Terms, has_other_owner};
+use model::desired::GroupSpec;
+use model::stored::ClusterState;
+use model::{GroupName, NodeName};
+use planner::hypothesis::Hypothesis;
+use planner::impact::{Baseline, Impact};
+use planner::{Standing, View};
+use std::collections::BTreeMap;
+
+/// What happens to a group if a node is lost. Ordered by importance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LossOutcome {
+    /// It stays down, or without a primary, until an administrator acts or the node returns.
+    Down,
+    /// Another node starts it, or becomes its primary.
+    Takeover,
+    /// It is stopped, and started again on the same node.
+    Interrupted,
+    /// A clone loses an instance, and its service continues.
+    Continues,
+}
+
+/// The loss of one node, for one group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeLoss {
+    /// The node that is lost.
+    pub node: NodeName,
+    /// What happens to the group.
+    pub outcome: LossOutcome,
+    /// Whether the group is not expected to recover: it stays down, or goes to a node on which it keeps failing.
+    pub is_fatal: bool,
+    /// The node that takes over.
+    pub successor: Option<NodeName>,
+    /// Milliseconds until the start may begin; `None` if there is no start, or if it waits for a fence device.
+    pub after_ms: Option<u64>,
+    /// A clause that says all of this: `if n1 is lost, n2 takes over after 1.4 s`.
+    pub reason: String,
+    /// The command that brings the group back after the loss.
+    pub next_command: Option<String>,
+    /// The change that would prevent a fatal loss.
+    pub remedy: Option<String>,
+}
+
+/// The losses that affect each group, the most important first.
+pub(super) fn node_losses(
+    state: &ClusterState,
+    baseline: &Baseline<'_>,
+    terms: &Terms,
+) -> BTreeMap<GroupName, Vec<NodeLoss>> {
+    let groups: BTreeMap<_, _> = state.spec.groups.iter().map(|group| (&group.name, group)).collect();
+    let mut losses: BTreeMap<GroupName, Vec<NodeLoss>> = BTreeMap::new();
+    for node in baseline.view.nodes.iter().filter(|node| node.standing.is_available()) {
+        let node = &node.name;
+        let Some(aftermath) = baseline.after(&[Hypothesis::Node(node.clone(), Standing::Down)]) else {
+            continue;
+        };
+        let terms_of = |group: &GroupName| terms.get(group).and_then(|terms| terms.get(node));
+        let is_fenced = terms.keys().filter_map(terms_of).any(|terms| terms.is_fenced);
+        let scenario =
+            Scenario { state, view: &baseline.view, node, has_quorum: aftermath.has_quorum, is_fenced };
+        for (name, impact) in aftermath.impacts {
+            let Some(group) = groups.get(&name) else { continue };
+            let loss = scenario.loss(group, impact, terms_of(&name));
+            losses.entry(name).or_default().push(loss);
+        }
+    }
+    for (group, losses) in &mut losses {
+        let serves = |node: &NodeName| baseline.serving.get(group).is_some_and(|nodes| nodes.contains(node));
+        losses.sort_by_key(|loss| (!loss.is_fatal, loss.outcome, !serves(&loss.node)));
+    }
+    losses
+}
+
+/// The loss of one node.
+struct Scenario<'a> {
+    state: &'a ClusterState,
+    view: &'a View,
+    node: &'a NodeName,
+    has_quorum: bool,
+    /// Whether any group of the node waits for its fence device.
+    is_fenced: bool,
+}
+
+impl Scenario<'_> {
+    /// `terms` are those of the group on the lost node, if it is there.
+    fn loss(&self, group: &GroupSpec, impact: Impact, terms: Option<&TakeoverTerms>) -> NodeLoss {
+        // A group on another node is affected through one that was on the lost node, and may wait for the same fence.
+        let is_fenced = terms.map_or(self.is_fenced, |terms| terms.is_fenced);
+        let when = |after_ms: u64| match after_ms {
+            _ if is_fenced => format!("once {} is fenced", self.node),
+            0 => "at once".to_owned(),
+            ms @ 1..10_000 => format!("after {}.{} s", ms / 1000, ms % 1000 / 100),
+            ms => format!("after {} s", ms.div_ceil(1000)),
+        };
+        match impact {
+            Impact::Continues => self.described(LossOutcome::Continues, "it continues on the other nodes"),
+            Impact::Interrupted { after_ms } => NodeLoss {
+                after_ms: (!is_fenced).then_some(after_ms),
+                ..self.described(
+                    LossOutcome::Interrupted,
+                    &format!("it stops, and restarts {}", when(after_ms)),
+                )
+            },
+            Impact::Takeover { to, after_ms, is_retry } => {
+                let doubt = if is_retry { ", but the group has failed there repeatedly" } else { "" };
+                let text = format!("{to} takes over {}{doubt}", when(after_ms));
+                NodeLoss {
+                    is_fatal: is_retry,
+                    after_ms: (!is_fenced).then_some(after_ms),
+                    remedy: is_retry
+                        .then(|| format!("a repair on {to}, then `steadfast resource clear RESOURCE`")),
+                    successor: Some(to),
+                    ..self.described(LossOutcome::Takeover, &text)
+                }
+            }
+            Impact::Down { reason } => self.down(group, &reason, terms),
+        }
+    }
+
+    fn down(&self, group: &GroupSpec, planner_reason: &str, terms: Option<&TakeoverTerms>) -> NodeLoss {
+        let down = |why: &str| self.described(LossOutcome::Down, &format!("it stays down: {why}"));
+        let known = self.view.groups.get(&group.name);
+        if terms.is_some() && !has_other_owner(self.state, group, self.node) {
+            return down("no other node may run it");
+        }
+        if !self.has_quorum {
+            return self.without_quorum();
+        }
+        if self.state.spec.maintenance || known.is_some_and(|known| known.maintenance) {
+            let command = match (self.state.spec.maintenance, self.state.maintenance) {
+                (true, _) => "`maintenance = false` in the configuration".to_owned(),
+                (false, true) => "`steadfast maintenance off`".to_owned(),
+                (false, false) => format!("`steadfast maintenance off {}`", group.name),
+            };
+            return NodeLoss { remedy: Some(command), ..down("maintenance mode is on") };
+        }
+        match terms.filter(|terms| terms.next_command.is_some()) {
+            Some(terms) => NodeLoss {
+                next_command: terms.next_command.clone(),
+                remedy: terms.remedy.clone(),
+                ..down(&terms.reason)
+            },
+            None => down(planner_reason),
+        }
+    }
+
+    fn without_quorum(&self) -> NodeLoss {
+        let conditions = &self.view.conditions;
+        let survives = |node: &NodeName| node != self.node;
+        let link = conditions.broken_links.iter().find(|(from, to)| survives(from) && survives(to));
+        let tiebreaker = conditions.without_tiebreaker.iter().find(|node| survives(node));
+        let cause = match (link, tiebreaker) {
+            (Some((from, to)), _) => format!(" ({from} cannot reach {to})"),
+            (None, Some(node)) => format!(" ({node} cannot get the tiebreaker's vote)"),
+            (None, None) => String::new(),
+        };
+        let needs_witness = self.state.nodes.len() == 2 && self.state.witnesses.is_empty();
+        NodeLoss {
+            remedy: needs_witness.then(|| "a witness (`steadfast token create --witness`)".to_owned()),
+            ..self.described(LossOutcome::Down, &format!("it stays down: the cluster loses quorum{cause}"))
+        }
+    }
+
+    fn described(&self, outcome: LossOutcome, text: &str) -> NodeLoss {
+        NodeLoss {
+            node: self.node.clone(),
+            outcome,
+            is_fatal: outcome == LossOutcome::Down,
+            successor: None,
+            after_ms: None,
+            reason: format!("if {} is lost, {text}", self.node),
+            next_command: None,
+            remedy: None,
+        }
+    }
+}

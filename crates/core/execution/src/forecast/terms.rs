@@ -1,0 +1,182 @@
+//! Takeover terms: how long a successor waits after the loss of a group's node, and why.
+
+use crate::{overview, protection};
+use lease::bound::{Lack, Remedy};
+use lease::{Bound, Wait};
+use model::desired::{GroupSpec, ResourceSpec};
+use model::stored::{ClusterState, CopyRecord, CopyStage, NeedRecord};
+use model::{Generation, GroupName, NodeId, NodeName, Timestamp};
+use planner::{FailoverConditions, View};
+use std::collections::BTreeMap;
+
+/// Computes the bound that the leader would wait for if the node with this ownership were lost.
+pub type BoundOf = fn(&ClusterState, &GroupName, NodeId, &CopyRecord) -> Bound;
+
+/// The terms for each group, by the node that is lost.
+pub(super) type Terms = BTreeMap<GroupName, BTreeMap<NodeName, TakeoverTerms>>;
+
+/// The terms on which a group is taken over from one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TakeoverTerms {
+    /// That node.
+    pub node: NodeName,
+    /// The wait without a fence.
+    pub wait: Wait,
+    /// Whether a fence device ends a wait that would otherwise need an administrator.
+    pub is_fenced: bool,
+    /// The resource that requires this wait, and why.
+    pub reason: String,
+    /// The change that shortens the wait most.
+    pub remedy: Option<String>,
+    /// The command that frees the group, if it needs one.
+    pub next_command: Option<String>,
+}
+
+impl TakeoverTerms {
+    fn new(state: &ClusterState, conditions: &FailoverConditions, node: &NodeName, bound: &Bound) -> Self {
+        let (wait, decisive) = (bound.wait(), bound.decisive());
+        let (is_endless, has_fence) = (matches!(wait, Wait::Never(_)), !state.spec.fence(node).is_empty());
+        let is_fenced = is_endless && has_fence && !conditions.unusable_fences.contains(node);
+        let mut reason = match (decisive, wait) {
+            (None, _) => "it tolerates a duplicate".to_owned(),
+            (Some(bound), Wait::For(_)) => format!("{}: {}", bound.resource, bound.protection),
+            (Some(bound), Wait::Never(lack)) => match &bound.gate_gap {
+                Some(gap) => format!("{}: {gap}, and {lack}", bound.resource),
+                None => format!("{}: {lack}", bound.resource),
+            },
+        };
+        if is_endless && has_fence && !is_fenced {
+            reason += &format!("; no fence device of {node} works");
+        }
+        Self {
+            node: node.clone(),
+            wait,
+            is_fenced,
+            reason,
+            remedy: decisive.and_then(|bound| bound.shorter.first()).map(ToString::to_string),
+            next_command: (is_endless && !is_fenced).then(|| format!("steadfast node confirm-down {node}")),
+        }
+    }
+
+    /// The terms for a database whose data only this node has.
+    fn of_local_data(group: &GroupSpec, database: &ResourceSpec, node: &NodeName) -> Self {
+        Self {
+            node: node.clone(),
+            wait: Wait::Never(Lack::Data),
+            is_fenced: false,
+            reason: format!("{}: {}", database.name, Lack::Data),
+            remedy: Some(Remedy::SameData.to_string()),
+            next_command: Some(format!("steadfast group move {} --to NODE", group.name)),
+        }
+    }
+}
+
+/// The ownerships for which terms are computed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Owners {
+    /// The nodes that have the group in the view, with their ownerships as the database records them.
+    Current,
+    /// The same nodes, as if they had just started the group with its current configuration.
+    Restarted,
+    /// Every member, since a chain of hypotheses can move the group anywhere.
+    All,
+}
+
+/// Adds the takeover terms of all groups and nodes to a view, so that hypotheses on it match the forecast.
+pub fn add_takeover_terms(state: &ClusterState, view: &mut View, bound_of: BoundOf) {
+    add_terms(state, view, bound_of, Owners::All);
+}
+
+/// Adds takeover terms to a view, and returns them.
+pub(super) fn add_terms(state: &ClusterState, view: &mut View, bound_of: BoundOf, owners: Owners) -> Terms {
+    let mut all = Terms::new();
+    view.conditions.takeover_waits_ms.clear();
+    for group in &state.spec.groups {
+        let known = view.groups.entry(group.name.clone()).or_default();
+        let record = state.groups.get(&group.name);
+        known.kept_if_lost.clear();
+        known.data_on = record.and_then(|record| overview::home(state, group, record));
+        for (id, member) in &state.nodes {
+            let is_owner = known.copies.iter().any(|copy| copy.node == member.name);
+            if !is_owner && owners != Owners::All {
+                continue;
+            }
+            let recorded =
+                record.and_then(|record| record.copies.get(id)).filter(|_| owners != Owners::Restarted);
+            let bound = match recorded {
+                Some(copy) => bound_of(state, &group.name, *id, copy),
+                None => bound_of(state, &group.name, *id, &future_ownership(group)),
+            };
+            let mut terms = TakeoverTerms::new(state, &view.conditions, &member.name, &bound);
+            match protection::wait_ms(terms.wait) {
+                Some(ms) if is_owner => {
+                    let waits = view.conditions.takeover_waits_ms.entry(group.name.clone()).or_default();
+                    waits.insert(member.name.clone(), ms);
+                }
+                None if !terms.is_fenced => {
+                    let remedy = terms.remedy.iter().map(|remedy| format!(" (automatic with {remedy})"));
+                    known
+                        .kept_if_lost
+                        .insert(member.name.clone(), terms.reason.clone() + &remedy.collect::<String>());
+                }
+                _ => {}
+            }
+            if let Some(database) =
+                group.local_database().filter(|_| is_owner && state.shared_storage(*id).is_none())
+            {
+                known.data_on.get_or_insert_with(|| member.name.clone());
+                terms = TakeoverTerms::of_local_data(group, database, &member.name);
+            }
+            all.entry(group.name.clone()).or_default().insert(member.name.clone(), terms);
+        }
+    }
+    all
+}
+
+/// The ownership that a node would get. Generation 0 marks it as hypothetical.
+fn future_ownership(group: &GroupSpec) -> CopyRecord {
+    let need = |resource: &ResourceSpec| NeedRecord {
+        resource: resource.name.clone(),
+        exclusive: resource.exclusive,
+    };
+    CopyRecord {
+        generation: Generation(0),
+        stage: CopyStage::Held,
+        primary: false,
+        needs: group.resources.iter().map(need).collect(),
+        since: Timestamp::default(),
+        follows: false,
+    }
+}
+
+/// Whether the configuration lets a member other than `node` run the group.
+pub(super) fn has_other_owner(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> bool {
+    let others = state.nodes.values().filter(|member| member.confirmed && member.name != *node);
+    others
+        .into_iter()
+        .any(|member| group.possible_owners.is_empty() || group.possible_owners.contains(&member.name))
+}
+
+/// The terms for the node that owns a group now, which may be lost already; `None` for a clone.
+pub(super) fn of_owner(
+    state: &ClusterState,
+    group: &GroupSpec,
+    view: &View,
+    planned: &Terms,
+    bound_of: BoundOf,
+) -> Option<TakeoverTerms> {
+    let owner = &view.groups.get(&group.name)?.copies.iter().find(|copy| copy.owned)?.node;
+    if group.policy.clones.is_some() || !has_other_owner(state, group, owner) {
+        return None;
+    }
+    planned.get(&group.name).and_then(|terms| terms.get(owner)).cloned().or_else(|| {
+        let record = state.groups.get(&group.name)?;
+        if let Some(database) =
+            group.local_database().filter(|_| overview::home(state, group, record).is_some())
+        {
+            return Some(TakeoverTerms::of_local_data(group, database, owner));
+        }
+        let (id, copy) = record.copies.first_key_value()?;
+        Some(TakeoverTerms::new(state, &view.conditions, owner, &bound_of(state, &group.name, *id, copy)))
+    })
+}

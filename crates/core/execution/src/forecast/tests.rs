@@ -1,0 +1,339 @@
+//! Forecasts for small clusters, each after one fault.
+
+mod alarms;
+
+use super::*;
+use crate::protection;
+use lease::{Bound, Settings};
+use model::desired::StallPolicy;
+use model::stored::{
+    CopyRecord, CopyStage, GateKind, NeedRecord, NodeRecord, PROTOCOL, StorageReach, WatchdogRecord,
+};
+use model::{Generation, NodeId, NodeName, Timestamp};
+use planner::{CopyView, Failure, GroupView, NodeView, Now, Standing, State};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const NOW_MS: u64 = 100_000_000;
+
+fn bound_of(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
+    let ms = Duration::from_millis;
+    let settings =
+        Settings::new(protection::figures(ms(100), ms(300), ms(1_400), ms(50), StallPolicy::Strict, None));
+    let resources = &state.spec.group(group).unwrap().resources;
+    protection::bound(&settings.unwrap(), state, owner, group, copy, |name| {
+        resources.iter().find(|it| it.name == *name)
+    })
+}
+
+fn name(text: &str) -> NodeName {
+    text.parse().unwrap()
+}
+
+fn group_with(name: &str, kind: &str, exclusive: &str, policy: Value) -> Value {
+    let mut group = json!({"name": name, "resources": [{"name": "r", "type": kind, "exclusive": exclusive}]});
+    group["policy"] = policy;
+    group
+}
+
+fn address() -> Value {
+    group_with("web", "ip-address", "gate", json!({}))
+}
+
+fn disk() -> Value {
+    group_with("web", "physical-disk", "process", json!({}))
+}
+
+fn clone_with_primary() -> Value {
+    group_with("web", "dummy", "none", json!({"clones": {"primaries": 1}}))
+}
+
+struct Cluster {
+    state: ClusterState,
+    view: View,
+    were_protected: BTreeSet<GroupName>,
+}
+
+impl Cluster {
+    /// Nodes `n1`, `n2`, … that all vote. Each group runs on `n1`; a clone runs everywhere, with `n1` as its primary.
+    fn new(nodes: u64, groups: &[Value]) -> Self {
+        let spec = serde_json::from_value(json!({"groups": groups})).unwrap();
+        let mut state = ClusterState { spec: Arc::new(spec), ..ClusterState::default() };
+        let mut view = View { now: Now::at(NOW_MS, 0), ..View::default() };
+        for number in 1..=nodes {
+            let member = member(&format!("n{number}"));
+            let networks = [("1".to_owned(), format!("10.0.0.{number}").parse().unwrap())].into();
+            view.nodes.push(NodeView { networks, ..NodeView::new(member.name.clone(), Standing::Up) });
+            view.conditions.voters.insert(member.name.clone());
+            state.nodes.insert(NodeId(number), member);
+        }
+        for group in &state.spec.groups {
+            for number in 1..=if group.policy.clones.is_some() { nodes } else { 1 } {
+                let (record, copy) = instance(group, number);
+                state.groups.entry(group.name.clone()).or_default().copies.insert(NodeId(number), record);
+                view.groups.entry(group.name.clone()).or_default().copies.push(copy);
+            }
+        }
+        Self { state, view, were_protected: BTreeSet::new() }
+    }
+
+    fn with_witness(mut self) -> Self {
+        self.state.witnesses.insert(NodeId(99), member("w"));
+        self.view.witness.insert("1".to_owned(), "10.0.0.99".parse().unwrap());
+        self.view.conditions.tiebreaker = Some(name("w"));
+        self
+    }
+
+    fn web(&mut self) -> &mut GroupView {
+        self.view.groups.get_mut(&"web".parse().unwrap()).unwrap()
+    }
+
+    fn forecast(&self) -> Forecast {
+        forecast(Inputs {
+            state: &self.state,
+            view: &self.view,
+            bound_of,
+            were_protected: &self.were_protected,
+        })
+    }
+
+    fn of(&self, group: &str) -> GroupForecast {
+        self.forecast().remove(&group.parse().unwrap()).unwrap()
+    }
+
+    #[track_caller]
+    fn expect(&self, protection: ProtectionState, reason: &str) -> NodeLoss {
+        let web = self.of("web");
+        assert_eq!(web.protection, protection, "{web:#?}");
+        assert!(web.losses[0].reason.contains(reason), "{web:#?}");
+        web.losses[0].clone()
+    }
+
+    fn fail_starts_on(&mut self, node: &str) {
+        let failure = Failure {
+            resource: "r".parse().unwrap(),
+            node: name(node),
+            at_ms: NOW_MS - 9_000,
+            at_start: true,
+        };
+        self.web().failures = vec![failure; 4];
+    }
+}
+
+fn member(name: &str) -> NodeRecord {
+    let record = json!({"name": name, "endpoints": [], "certificate": "", "protocol": PROTOCOL, "software": "",
+        "joined": Timestamp::default(), "confirmed": true});
+    let mut record: NodeRecord = serde_json::from_value(record).unwrap();
+    (record.means.gate, record.means.cgroup_gate) = (Some(GateKind::Bpf), true);
+    record.means.storage = Some(StorageReach::default());
+    record
+}
+
+fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, CopyView) {
+    let primary = group.has_primaries() && node == 1;
+    let needs =
+        group.resources.iter().map(|it| NeedRecord { resource: it.name.clone(), exclusive: it.exclusive });
+    let (generation, stage, since) = (Generation(node), CopyStage::Held, Timestamp::default());
+    let record = CopyRecord { generation, stage, primary, needs: needs.collect(), since, follows: false };
+    let copy = CopyView {
+        node: name(&format!("n{node}")),
+        owned: true,
+        takeover: planner::Takeover::Now,
+        primary,
+        chosen: false,
+        promotion: group.has_primaries().then_some(100),
+        resources: group.resources.iter().map(|it| (it.name.clone(), State::Online)).collect(),
+    };
+    (record, copy)
+}
+
+#[test]
+fn a_gated_group_is_protected_by_a_named_node_after_one_lease() {
+    for cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
+        let loss = cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over after 1.4 s");
+        assert_eq!((loss.successor, loss.after_ms), (Some(name("n2")), Some(1_453)));
+        assert_eq!(cluster.of("web").losses.len(), 1, "no other loss affects it");
+    }
+}
+
+#[test]
+fn maintenance_mode_removes_the_protection() {
+    let mut cluster = Cluster::new(3, &[address()]);
+    cluster.web().maintenance = true;
+    let loss =
+        cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down: maintenance mode is on");
+    assert_eq!(loss.remedy.unwrap(), "`steadfast maintenance off web`");
+    cluster.web().maintenance = false;
+    Arc::make_mut(&mut cluster.state.spec).maintenance = true;
+    cluster.expect(ProtectionState::Unprotected, "maintenance mode is on");
+}
+
+#[test]
+fn a_standby_that_is_drained_or_keeps_failing_gives_no_protection() {
+    let mut cluster = Cluster::new(2, &[address()]).with_witness();
+    cluster.view.nodes[1].standing = Standing::Draining;
+    cluster.expect(ProtectionState::Unprotected, "n2 is being drained");
+    cluster.view.nodes[1].standing = Standing::Up;
+    cluster.fail_starts_on("n2");
+    cluster.expect(ProtectionState::Unprotected, "but the group has failed there repeatedly");
+}
+
+#[test]
+fn the_loss_of_any_voter_counts_once_the_quorum_has_no_reserve() {
+    let mut cluster = Cluster::new(3, &[address()]);
+    cluster.view.nodes[2].standing = Standing::Down;
+    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down: the cluster loses quorum");
+    assert_eq!(cluster.of("web").losses.iter().filter(|loss| loss.is_fatal).count(), 2);
+}
+
+#[test]
+fn survivors_that_cannot_reach_each_other_or_the_tiebreaker_have_no_quorum() {
+    let mut cluster = Cluster::new(3, &[address()]);
+    cluster.view.conditions.broken_links.insert((name("n3"), name("n2")));
+    cluster.expect(ProtectionState::Unprotected, "loses quorum (n3 cannot reach n2)");
+    let mut pair = Cluster::new(2, &[address()]).with_witness();
+    pair.view.conditions.without_tiebreaker.insert(name("n2"));
+    pair.expect(ProtectionState::Unprotected, "loses quorum (n2 cannot get the tiebreaker's vote)");
+}
+
+#[test]
+fn members_without_a_vote_do_not_count_for_the_quorum() {
+    let mut cluster = Cluster::new(5, &[address()]);
+    cluster.view.conditions.voters = ["n1", "n2", "n3"].map(name).into();
+    cluster.view.nodes[2].standing = Standing::Down;
+    cluster.expect(ProtectionState::Unprotected, "loses quorum");
+}
+
+#[test]
+fn what_the_configuration_cannot_do_is_by_design() {
+    let loss =
+        Cluster::new(3, &[disk()]).expect(ProtectionState::ByDesign, "if n1 is lost, it stays down: r: ");
+    assert_eq!(loss.next_command.unwrap(), "steadfast node confirm-down n1");
+    let mut pinned = address();
+    pinned["possible_owners"] = json!(["n1"]);
+    Cluster::new(3, &[pinned]).expect(ProtectionState::ByDesign, "no other node may run it");
+    Cluster::new(1, &[address()]).expect(ProtectionState::ByDesign, "no other node may run it");
+    let mut pair = Cluster::new(2, &[address()]);
+    (pair.view.conditions.voters, pair.view.only_voter) = ([name("n2")].into(), Some(name("n2")));
+    let loss =
+        pair.expect(ProtectionState::ByDesign, "if n2 is lost, it stays down: the cluster loses quorum");
+    assert!(loss.remedy.unwrap().contains("witness"));
+}
+
+#[test]
+fn a_fence_device_protects_only_while_it_works() {
+    let mut cluster = Cluster::new(3, &[disk()]);
+    let node = serde_json::from_value(json!({"name": "n1", "fence": ["/etc/steadfast/fence-n1"]})).unwrap();
+    Arc::make_mut(&mut cluster.state.spec).nodes.push(node);
+    assert_eq!(cluster.expect(ProtectionState::Protected, "n2 takes over once n1 is fenced").after_ms, None);
+    cluster.view.conditions.unusable_fences.insert(name("n1"));
+    cluster.expect(ProtectionState::Unprotected, "no fence device of n1 works");
+}
+
+#[test]
+fn a_group_whose_node_loses_its_watchdog_is_unprotected_until_the_configuration_changes() {
+    let (mut cluster, mut history) =
+        (Cluster::new(3, &[disk()]), super::alarms::ProtectionHistory::default());
+    let mut set_watchdog = |cluster: &mut Cluster, watchdog| {
+        cluster.state.nodes.get_mut(&NodeId(1)).unwrap().means.watchdog = watchdog;
+        cluster.were_protected = history.groups(&cluster.state).clone();
+        history.record(&cluster.forecast());
+    };
+    set_watchdog(&mut cluster, Some(WatchdogRecord { timeout_ms: 5_000, granularity_ms: 1_000 }));
+    cluster.expect(ProtectionState::Protected, "n2 takes over after 20 s");
+    set_watchdog(&mut cluster, None);
+    cluster.expect(ProtectionState::Unprotected, "it stays down");
+    cluster.state.declaration = "# the watchdog is gone".into();
+    set_watchdog(&mut cluster, None);
+    cluster.expect(ProtectionState::ByDesign, "it stays down");
+}
+
+#[test]
+fn a_resource_that_the_owner_may_still_run_counts_until_it_is_gone() {
+    let mut cluster = Cluster::new(3, &[address()]);
+    let copy = cluster.state.groups.values_mut().next().unwrap().copies.values_mut().next().unwrap();
+    copy.needs
+        .push(NeedRecord { resource: "old".parse().unwrap(), exclusive: model::desired::Exclusive::Process });
+    cluster.expect(ProtectionState::Unprotected, "it stays down: old: ");
+}
+
+#[test]
+fn a_gap_in_the_quorum_interrupts_the_groups_of_the_survivor() {
+    let mut cluster = Cluster::new(2, &[address()]).with_witness();
+    cluster.view.conditions.quorum_gaps_ms.insert(name("n2"), 4_600);
+    let web = cluster.of("web");
+    assert_eq!(web.protection, ProtectionState::Protected);
+    assert_eq!(web.losses[1].reason, "if n2 is lost, it stops, and restarts after 4.6 s");
+}
+
+#[test]
+fn a_group_waits_for_the_group_that_it_starts_after() {
+    let database = group_with("db", "ip-address", "gate", json!({}));
+    let mut cluster =
+        Cluster::new(3, &[database, group_with("web", "dummy", "none", json!({"start_after": ["db"]}))]);
+    assert_eq!(cluster.expect(ProtectionState::Protected, "takes over").after_ms, Some(1_453));
+    cluster.web().copies[0].node = name("n3");
+    let losses = cluster.of("web").losses;
+    let outcomes: Vec<_> =
+        losses.iter().map(|loss| (loss.node.as_str(), loss.outcome, loss.after_ms)).collect();
+    assert_eq!(
+        outcomes,
+        [("n3", LossOutcome::Takeover, Some(0)), ("n1", LossOutcome::Interrupted, Some(1_453))]
+    );
+}
+
+#[test]
+fn a_primary_is_protected_only_by_a_replica_that_can_be_promoted() {
+    let mut cluster = Cluster::new(2, &[clone_with_primary()]).with_witness();
+    cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over");
+    assert_eq!(cluster.of("web").losses[1].outcome, LossOutcome::Continues);
+    assert_eq!(cluster.of("web").health, Health::Healthy);
+    cluster.web().copies[1].promotion = None;
+    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down");
+}
+
+#[test]
+fn a_clone_without_a_primary_or_with_a_failing_replica_is_degraded() {
+    let mut cluster = Cluster::new(2, &[clone_with_primary()]).with_witness();
+    cluster.web().copies[1].resources.clear();
+    cluster.fail_starts_on("n2");
+    assert_eq!(
+        cluster.of("web").health,
+        Health::Degraded("1 of 2 instances run; `r` failed on n2".to_owned())
+    );
+    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down");
+    (cluster.web().copies[0].primary, cluster.web().copies[0].promotion) = (false, None);
+    let web = cluster.of("web");
+    assert!(
+        matches!(web.health, Health::NoPrimary(_)) && web.protection == ProtectionState::Inactive,
+        "{web:#?}"
+    );
+}
+
+#[test]
+fn a_group_is_down_unless_an_administrator_or_a_schedule_stops_it() {
+    let dependent = group_with("app", "dummy", "none", json!({"start_after": ["web"]}));
+    let mut cluster = Cluster::new(3, &[address(), dependent]);
+    cluster.view.groups.values_mut().for_each(|group| group.copies[0].resources.clear());
+    cluster.web().maintenance = true;
+    assert!(matches!(cluster.of("web").health, Health::Down(reason) if reason.contains("maintenance")));
+    (cluster.web().maintenance, cluster.web().wanted_offline) = (false, true);
+    assert_eq!([cluster.of("web").health, cluster.of("app").health], [Health::Stopped, Health::Stopped]);
+    let never = json!({"rules": [{"when": {"days": ["fri"]}, "then": "never"}]});
+    let mut scheduled = Cluster::new(3, &[group_with("web", "dummy", "none", never)]);
+    scheduled.web().copies.clear();
+    assert_eq!(scheduled.of("web").health, Health::Stopped);
+}
+
+#[test]
+fn the_forecast_of_apply_is_that_of_the_new_configuration() {
+    let cluster = Cluster::new(3, &[disk()]);
+    let mut database = clone_with_primary();
+    database["name"] = json!("db");
+    let spec = serde_json::from_value(json!({"groups": [address(), database]})).unwrap();
+    let after = forecast_after_apply(&cluster.state, cluster.view, &spec, bound_of);
+    assert!(
+        after.len() == 2 && after.values().all(|it| it.protection == ProtectionState::Protected),
+        "{after:#?}"
+    );
+}

@@ -1,0 +1,49 @@
+//! When the conditions of a forecast become alarms.
+
+use super::{Cluster, address};
+use crate::forecast::alarms::{ALARM_DELAY, Condition, GroupAlarms, Transition};
+use model::Moment;
+
+/// The transitions at a number of alarm delays after the start: `true` for raised.
+fn update(alarms: &mut GroupAlarms, delays: u32, cluster: &Cluster) -> Vec<(Condition, bool)> {
+    let transitions = alarms.update(Moment(ALARM_DELAY * delays), &cluster.forecast());
+    let short = |transition| match transition {
+        Transition::Raised(_, condition, _) => (condition, true),
+        Transition::Cleared(_, condition) => (condition, false),
+    };
+    transitions.into_iter().map(short).collect()
+}
+
+#[test]
+fn a_lasting_condition_is_raised_once_and_clears_by_itself() {
+    let (mut cluster, mut alarms) = (Cluster::new(3, &[address()]), GroupAlarms::default());
+    cluster.web().maintenance = true;
+    assert_eq!(update(&mut alarms, 0, &cluster), []);
+    assert_eq!(update(&mut alarms, 1, &cluster), [(Condition::Unprotected, true)]);
+    assert_eq!(update(&mut alarms, 2, &cluster), []);
+    assert_eq!(alarms.active(&cluster.forecast()).count(), 1);
+    cluster.web().maintenance = false;
+    assert_eq!(alarms.active(&cluster.forecast()).count(), 0, "before the next update");
+    assert_eq!(update(&mut alarms, 3, &cluster), [(Condition::Unprotected, false)]);
+}
+
+#[test]
+fn a_brief_outage_and_a_limit_of_the_design_raise_nothing() {
+    let (mut cluster, mut alarms) = (Cluster::new(1, &[address()]), GroupAlarms::default());
+    let running = std::mem::take(&mut cluster.web().copies);
+    assert_eq!(update(&mut alarms, 0, &cluster), []);
+    cluster.web().copies = running;
+    assert_eq!(update(&mut alarms, 1, &cluster), []);
+    assert_eq!(update(&mut alarms, 9, &cluster), []);
+}
+
+#[test]
+fn an_outage_gives_no_all_clear_for_lost_protection() {
+    let (mut cluster, mut alarms) = (Cluster::new(3, &[address()]), GroupAlarms::default());
+    cluster.web().maintenance = true;
+    update(&mut alarms, 0, &cluster);
+    update(&mut alarms, 1, &cluster);
+    cluster.web().copies[0].resources.clear();
+    assert_eq!(update(&mut alarms, 2, &cluster), []);
+    assert_eq!(update(&mut alarms, 3, &cluster), [(Condition::Down, true)]);
+}

@@ -1,0 +1,42 @@
+//! Failover conditions: the facts that only matter once a node is lost.
+//!
+//! Plans for the present ignore them. Hypotheses use them to decide whether the survivors keep quorum, and when they may
+//! take over.
+
+use model::{GroupName, NodeName};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The conditions that a failover would meet now. The default means that nothing is known, as for a file without a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailoverConditions {
+    /// The nodes that vote. If empty, every member is assumed to vote.
+    pub voters: BTreeSet<NodeName>,
+    /// The witness or other tiebreaker, if it is a voter now.
+    pub tiebreaker: Option<NodeName>,
+    /// The nodes that could not get the tiebreaker's vote.
+    pub without_tiebreaker: BTreeSet<NodeName>,
+    /// Pairs of running nodes of which the first cannot reach the second.
+    pub broken_links: BTreeSet<(NodeName, NodeName)>,
+    /// The nodes that have fence devices, none of which works.
+    pub unusable_fences: BTreeSet<NodeName>,
+    /// For each node whose loss suspends quorum for longer than a lease: the length of that gap in milliseconds. The
+    /// survivors stop their groups meanwhile.
+    pub quorum_gaps_ms: BTreeMap<NodeName, u64>,
+    /// For each group and node that has it: the wait in milliseconds before another node may take over.
+    pub takeover_waits_ms: BTreeMap<GroupName, BTreeMap<NodeName, u64>>,
+}
+
+impl FailoverConditions {
+    /// Whether nothing is known.
+    #[must_use]
+    pub fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether one of two nodes cannot reach the other.
+    pub(crate) fn is_link_broken(&self, a: &NodeName, b: &NodeName) -> bool {
+        self.broken_links.iter().any(|(from, to)| (from, to) == (a, b) || (from, to) == (b, a))
+    }
+}

@@ -1,0 +1,162 @@
+//! The impact of a failure on each group: whether it keeps running, where it goes, and how long it waits.
+//!
+//! `check`, the console and the forecast in `status` all call [`Baseline::after`], which asks the planner itself.
+
+use crate::foresight::settled_by;
+use crate::hypothesis::Hypothesis;
+use crate::placement::is_there;
+use crate::view::View;
+use crate::{Action, GroupReport, Outcome, Plan, plan, problem};
+use model::desired::{ClusterSpec, GroupSpec};
+use model::{GroupName, NodeName};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a failure does to a group that provides its service without that failure.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Impact {
+    /// A clone loses an instance, and its service continues.
+    Continues,
+    /// Another node starts the group, or becomes its primary.
+    Takeover {
+        /// That node.
+        to: NodeName,
+        /// Milliseconds from the failure until it may begin.
+        after_ms: u64,
+        /// The group has exceeded its failure limit on that node, so the attempt is likely to fail.
+        is_retry: bool,
+    },
+    /// The group is stopped, and started again on the same node.
+    Interrupted {
+        /// Milliseconds from the failure until the start may begin.
+        after_ms: u64,
+    },
+    /// The group stays down, or without a primary.
+    Down {
+        /// The planner's reason.
+        reason: String,
+    },
+}
+
+/// The cluster after a failure.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Aftermath {
+    /// Whether any node still has quorum.
+    pub has_quorum: bool,
+    /// The groups that are affected.
+    pub impacts: BTreeMap<GroupName, Impact>,
+}
+
+/// The cluster without a failure, once its current plan is carried out.
+#[derive(Debug)]
+pub struct Baseline<'a> {
+    spec: &'a ClusterSpec,
+    groups: BTreeMap<&'a GroupName, &'a GroupSpec>,
+    /// The view to which failures are applied.
+    pub view: View,
+    /// For each group that provides its service: the nodes that do, which for a clone with roles are its primaries.
+    pub serving: BTreeMap<GroupName, Vec<NodeName>>,
+    /// The planner's reason for the placement of each group.
+    pub reasons: BTreeMap<GroupName, String>,
+}
+
+impl<'a> Baseline<'a> {
+    /// Costs one plan.
+    #[must_use]
+    pub fn new(spec: &'a ClusterSpec, view: &View) -> Self {
+        let groups: BTreeMap<_, _> = spec.groups.iter().map(|group| (&group.name, group)).collect();
+        let (plan, available) = (plan(spec, view), available_nodes(view));
+        let serving = plan.report.groups.iter().filter_map(|report| {
+            let nodes = serving_nodes(groups.get(&report.group)?, report, view, &available);
+            (!nodes.is_empty()).then(|| (report.group.clone(), nodes.into_iter().cloned().collect()))
+        });
+        let (serving, view) = (serving.collect(), settled_by(spec, view, &plan));
+        let reasons = plan.report.groups.into_iter().map(|report| (report.group, report.reason)).collect();
+        Self { spec, groups, view, serving, reasons }
+    }
+
+    /// The cluster after these failures, all at once; `None` if one of them names something unknown. Costs one plan.
+    #[must_use]
+    pub fn after(&self, failures: &[Hypothesis]) -> Option<Aftermath> {
+        let mut view = self.view.clone();
+        for failure in failures {
+            failure.apply(self.spec, &mut view).ok()?;
+        }
+        let (plan, available) = (plan(self.spec, &view), available_nodes(&view));
+        let changes = changes(&plan, view.now.unix_ms);
+        let gap_ms = failures.iter().filter_map(|failure| failure.quorum_gap_ms(&view)).max().unwrap_or(0);
+        let impact = |report: &GroupReport| {
+            let (group, before) = (self.groups.get(&report.group)?, self.serving.get(&report.group)?);
+            let serving = serving_nodes(group, report, &view, &available);
+            let change = |node: &NodeName| changes.get(&(&report.group, node)).map(|ms| gap_ms.max(*ms));
+            if serving.iter().any(|node| before.contains(node) && change(node).is_none()) {
+                let mut copies = self.view.groups.get(&report.group)?.copies.iter();
+                return copies.any(|copy| !available.contains(&copy.node)).then_some(Impact::Continues);
+            }
+            let Some(node) = serving.iter().min_by_key(|node| before.contains(node)) else {
+                return Some(Impact::Down { reason: report.reason.clone() });
+            };
+            let after_ms = change(node).unwrap_or(gap_ms);
+            Some(match before.contains(node) {
+                true => Impact::Interrupted { after_ms },
+                false => {
+                    let is_retry = is_retry(self.spec, &view, &report.group, node);
+                    Impact::Takeover { to: (*node).clone(), after_ms, is_retry }
+                }
+            })
+        };
+        let impacts =
+            plan.report.groups.iter().filter_map(|report| Some((report.group.clone(), impact(report)?)));
+        Some(Aftermath { has_quorum: !available.is_empty(), impacts: impacts.collect() })
+    }
+}
+
+fn available_nodes(view: &View) -> BTreeSet<&NodeName> {
+    view.nodes.iter().filter(|node| is_there(node.standing)).map(|node| &node.name).collect()
+}
+
+/// The nodes on which a group provides its service after a plan. A group that the planner leaves alone, as in
+/// maintenance mode, keeps its place on a lost node or with nothing running: neither counts.
+fn serving_nodes<'r>(
+    group: &GroupSpec,
+    report: &'r GroupReport,
+    view: &View,
+    available: &BTreeSet<&NodeName>,
+) -> Vec<&'r NodeName> {
+    let copies = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
+    let runs_on = |node: &NodeName| copies.iter().any(|copy| copy.node == *node && copy.is_running(group));
+    let places = report.places.iter().filter(|place| place.primary || !group.has_primaries());
+    let nodes = places.map(|place| &place.node).filter(|node| available.contains(node));
+    nodes.filter(|node| report.outcome != Outcome::Frozen || runs_on(node)).collect()
+}
+
+/// The groups and nodes on which a plan starts or promotes something, each with the milliseconds until the last of these
+/// steps may begin, counting only waits for leases.
+fn changes(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName), u64> {
+    let mut waits_ms: BTreeMap<usize, u64> = BTreeMap::new();
+    let mut changes = BTreeMap::new();
+    for step in &plan.steps {
+        let own_ms = step.not_before_ms.map_or(0, |at_ms| at_ms.saturating_sub(now_ms));
+        let wait_ms = step.after.iter().filter_map(|id| waits_ms.get(id).copied()).fold(own_ms, u64::max);
+        waits_ms.insert(step.id, wait_ms);
+        if matches!(step.action, Action::Acquire | Action::Start | Action::Promote) {
+            let longest_ms = changes.entry((&step.group, &step.node)).or_insert(0);
+            *longest_ms = wait_ms.max(*longest_ms);
+        }
+    }
+    changes
+}
+
+/// Whether a node is chosen only because its retry delay has passed.
+fn is_retry(spec: &ClusterSpec, view: &View, group: &GroupName, node: &NodeName) -> bool {
+    let Some(known) = view.groups.get(group) else { return false };
+    let is_running = |copy: &crate::CopyView| spec.group(group).is_some_and(|spec| copy.is_running(spec));
+    if !known.failures.iter().any(|failure| failure.node == *node)
+        || known.copies.iter().any(|copy| copy.node == *node && is_running(copy))
+    {
+        return false;
+    }
+    let problem = problem::build(spec, view);
+    let group = problem.groups.values().find(|candidate| candidate.name() == group);
+    let node = problem.nodes.iter().find(|(_, candidate)| candidate.name == node);
+    group.zip(node).is_some_and(|(group, (ix, _))| problem::is_retried(&problem, group, ix))
+}

@@ -1,0 +1,145 @@
+//! The forecast as text: which groups survive the loss of a node.
+
+use super::{lapse, wrap};
+use crate::paint::{Tone, clean, tone};
+use api::{Protection, ProtectionState};
+use std::collections::BTreeMap;
+
+/// A line names at most this many groups, and otherwise counts them.
+const GROUPS_NAMED_MAX: usize = 8;
+
+/// More distinct forecasts in one state than this are summarised.
+const LINES_PER_STATE_MAX: usize = 12;
+
+/// The forecasts of several groups. Groups with the same forecast share a line; those that do not run have none.
+pub(crate) fn summary<'a>(
+    groups: impl Iterator<Item = (&'a str, &'a Protection)>,
+    width: Option<u16>,
+) -> String {
+    let mut by_state: BTreeMap<ProtectionState, BTreeMap<&str, (&Protection, Vec<&str>)>> = BTreeMap::new();
+    for (name, protection) in groups.filter(|(_, protection)| protection.state != ProtectionState::Inactive) {
+        let lines = by_state.entry(protection.state).or_default();
+        lines.entry(&protection.reason).or_insert((protection, Vec::new())).1.push(name);
+    }
+    let mut text = String::new();
+    for (state, lines) in by_state {
+        let mut lines: Vec<_> = lines.into_values().collect();
+        lines.sort_by(|a, b| a.1.cmp(&b.1));
+        let hidden =
+            lines.split_off(if lines.len() > LINES_PER_STATE_MAX { hidden_from(state) } else { lines.len() });
+        for (protection, groups) in lines {
+            let line = format!("{} {}: {}", subject(&groups), verdict(state), clean(&protection.reason));
+            text += &format!("{}\n{}", wrap(&line, width, 2), advice(protection, width));
+        }
+        if !hidden.is_empty() {
+            text += &format!("{}\n", wrap(&remainder(state, &hidden), width, 2));
+        }
+    }
+    text
+}
+
+/// Where a long list is cut. Protected groups need no attention, so a count is enough for all of them.
+fn hidden_from(state: ProtectionState) -> usize {
+    if state == ProtectionState::Protected { 0 } else { LINES_PER_STATE_MAX }
+}
+
+fn remainder(state: ProtectionState, lines: &[(&Protection, Vec<&str>)]) -> String {
+    let count: usize = lines.iter().map(|(_, groups)| groups.len()).sum();
+    let longest_ms = lines.iter().filter_map(|(protection, _)| protection.after_ms).max();
+    match longest_ms.filter(|_| state == ProtectionState::Protected) {
+        Some(ms) => {
+            format!("{count} groups are {}; the longest wait for a lease is {}", verdict(state), lapse(ms))
+        }
+        None => format!("{count} groups are {}; `steadfast explain GROUP` shows the details", verdict(state)),
+    }
+}
+
+/// The forecast of one group, with a line for each node whose loss affects it.
+pub(crate) fn details(group: &str, protection: &Protection, width: Option<u16>) -> String {
+    if protection.state == ProtectionState::Inactive {
+        return String::new();
+    }
+    let losses = protection.losses.iter().map(|loss| format!("  {}\n", wrap(&clean(&loss.reason), width, 4)));
+    let head = format!("{} {}:", subject(&[group]), verdict(protection.state));
+    format!("{head}\n{}{}", losses.collect::<String>(), advice(protection, width))
+}
+
+fn advice(protection: &Protection, width: Option<u16>) -> String {
+    let next = protection.next.iter().map(|command| format!("after that loss, run `{}`", clean(command)));
+    let remedy = protection.remedy.iter().map(|remedy| format!("remedy: {}", clean(remedy)));
+    next.chain(remedy).map(|line| format!("  {}\n", wrap(&line, width, 4))).collect()
+}
+
+fn verdict(state: ProtectionState) -> String {
+    match state {
+        ProtectionState::Protected => tone("protected", Tone::Good),
+        ProtectionState::Unprotected => tone("unprotected", Tone::Bad),
+        ProtectionState::ByDesign => tone("unprotected by design", Tone::Doubt),
+        ProtectionState::Inactive => "not running".to_owned(),
+    }
+}
+
+fn subject(groups: &[&str]) -> String {
+    match groups {
+        [] => String::new(),
+        [one] => format!("{} is", clean(one)),
+        _ if groups.len() > GROUPS_NAMED_MAX => format!("{} groups are", groups.len()),
+        [most @ .., last] => format!("{} and {} are", clean(&most.join(", ")), clean(last)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::paint::paint;
+
+    fn protection(state: ProtectionState, reason: &str) -> Protection {
+        let (successor, next, remedy, losses) = Default::default();
+        Protection {
+            state,
+            successor,
+            after_ms: Some(1_453),
+            reason: reason.to_owned(),
+            next,
+            remedy,
+            losses,
+        }
+    }
+
+    #[test]
+    fn groups_with_the_same_forecast_share_a_line_and_the_others_get_advice() {
+        let takeover = protection(ProtectionState::Protected, "if n1 is lost, n2 takes over after 1.4 s");
+        let manual = Protection {
+            next: Some("steadfast node confirm-down n1".to_owned()),
+            remedy: Some("a fence device".to_owned()),
+            ..protection(ProtectionState::ByDesign, "if n1 is lost, it stays down")
+        };
+        let offline = protection(ProtectionState::Inactive, "it does not run");
+        let groups = [("db", &manual), ("mail", &takeover), ("old", &offline), ("web", &takeover)];
+        assert_eq!(
+            paint(&summary(groups.into_iter(), Some(72)), false),
+            "mail and web are protected: if n1 is lost, n2 takes over after 1.4 s\n\
+             db is unprotected by design: if n1 is lost, it stays down\n  \
+             after that loss, run `steadfast node confirm-down n1`\n  remedy: a fence device\n"
+        );
+    }
+
+    #[test]
+    fn many_different_forecasts_are_summarised() {
+        let lines = |state| {
+            let all: Vec<_> =
+                (0..300).map(|n| (format!("g{n}"), protection(state, &n.to_string()))).collect();
+            paint(&summary(all.iter().map(|(name, protection)| (name.as_str(), protection)), None), false)
+        };
+        assert_eq!(
+            lines(ProtectionState::Protected),
+            "300 groups are protected; the longest wait for a lease is 1.4 s\n"
+        );
+        let unprotected = lines(ProtectionState::Unprotected);
+        assert_eq!(unprotected.lines().count(), LINES_PER_STATE_MAX + 1);
+        assert!(
+            unprotected.contains("288 groups are unprotected; `steadfast explain GROUP`"),
+            "{unprotected}"
+        );
+    }
+}

@@ -1,0 +1,240 @@
+//! Keeps the leader's forecast current, and raises the alarms that follow from it.
+//!
+//! `execution::forecast` makes all decisions. This module gathers its inputs, caches its result, and logs events.
+//!
+//! * [`probe`]: asks the other voters what they would lack if the leader were lost.
+//! * [`to_api`]: the forecast as the API shows it.
+
+pub mod probe;
+pub mod to_api;
+
+use crate::leading::lease;
+use crate::node::Node;
+use crate::planning::{self, view};
+use api::Alarm;
+use execution::forecast::alarms::{Condition, GroupAlarms, ProtectionHistory, Transition};
+use execution::forecast::{self, Forecast, Inputs};
+use model::desired::ClusterSpec;
+use model::stored::{ClusterState, CopyRecord};
+use model::{GroupName, Moment, NodeId, Revision};
+use node_data::{clock, spec_without_live_migration};
+use planner::View;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How often the leader checks whether the inputs have changed, and advances the alarms.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A forecast is renewed at this age even if its inputs are the same, because failures and retry delays expire.
+const FORECAST_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// A request waits for a new forecast only if the last one took at most this long. Otherwise it gets the cached one.
+const INLINE_COST_MAX: Duration = Duration::from_millis(50);
+
+/// In a very large cluster, the leader spends at most one part in this many on forecasts.
+const DUTY_CYCLE_DIVISOR: u32 = 5;
+
+/// An alarm names at most this many groups.
+const GROUPS_NAMED_MAX: usize = 5;
+
+/// The forecast's state on one node.
+#[derive(Default)]
+pub struct Forecaster {
+    /// Held while a forecast is computed, so only threads below real-time priority may lock it.
+    computing: Mutex<()>,
+    shared: Mutex<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    latest: Option<Arc<Computed>>,
+    alarms: GroupAlarms,
+    history: ProtectionHistory,
+    probes: probe::Results,
+}
+
+struct Computed {
+    forecast: Arc<Forecast>,
+    revision: Revision,
+    view: View,
+    at: Moment,
+    cost: Duration,
+}
+
+impl Forecaster {
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The bound that the leader waits for: while the profile changes, that of the longer one.
+fn bound_of(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> ::lease::Bound {
+    lease::bound(state, state.longest_profile.unwrap_or(state.spec.profile), group, owner, copy)
+}
+
+/// The database as the planner of a daemon sees it.
+fn planned_state(state: Arc<ClusterState>) -> Arc<ClusterState> {
+    match spec_without_live_migration(&state.spec) {
+        std::borrow::Cow::Borrowed(_) => state,
+        std::borrow::Cow::Owned(spec) => Arc::new(ClusterState { spec: Arc::new(spec), ..(*state).clone() }),
+    }
+}
+
+/// The database, and this node's view with the conditions that a failover would meet.
+fn inputs(node: &Node) -> (Arc<ClusterState>, View) {
+    let (reports, _) = node.leading.reports();
+    let state = planned_state(node.state());
+    let mut view = view::view(node, &state, &reports);
+    view.conditions = probe::conditions(node, &state);
+    (state, view)
+}
+
+/// The database, and a view on which hypotheses give the same results as the forecast.
+pub fn inputs_for_hypotheses(node: &Node) -> (Arc<ClusterState>, View) {
+    let (state, mut view) = inputs(node);
+    forecast::add_takeover_terms(&state, &mut view, bound_of);
+    (state, view)
+}
+
+/// The forecast for a new configuration. `view` is the leader's.
+#[must_use]
+pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Forecast {
+    forecast::forecast_after_apply(state, view, &spec_without_live_migration(spec), bound_of)
+}
+
+/// The forecast, if this node leads. Call it below real-time priority.
+pub(crate) fn current(node: &Node) -> Option<Arc<Forecast>> {
+    if !planning::leads(node) {
+        return None;
+    }
+    let latest = node.forecaster.shared().latest.clone();
+    let costly = latest.filter(|latest| latest.cost > INLINE_COST_MAX);
+    Some(costly.unwrap_or_else(|| refresh(node)).forecast.clone())
+}
+
+/// Computes the forecast, unless its inputs are those of the latest one.
+fn refresh(node: &Node) -> Arc<Computed> {
+    let _one_at_a_time = node.forecaster.computing.lock().unwrap_or_else(PoisonError::into_inner);
+    let (at, cpu_before) = (clock::moment(), thread_cpu_time());
+    let (state, mut view) = inputs(node);
+    let (latest, were_protected) = {
+        let mut shared = node.forecaster.shared();
+        (shared.latest.clone(), shared.history.groups(&state).clone())
+    };
+    if let Some(latest) =
+        latest.filter(|it| it.revision == state.revision && at.since(it.at) < FORECAST_AGE_MAX)
+    {
+        let now = std::mem::replace(&mut view.now, latest.view.now);
+        if view == latest.view {
+            return latest;
+        }
+        view.now = now;
+    }
+    let forecast =
+        forecast::forecast(Inputs { state: &state, view: &view, bound_of, were_protected: &were_protected });
+    let cost = thread_cpu_time().saturating_sub(cpu_before);
+    let computed =
+        Arc::new(Computed { forecast: Arc::new(forecast), revision: state.revision, view, at, cost });
+    let mut shared = node.forecaster.shared();
+    shared.history.record(&computed.forecast);
+    shared.latest = Some(computed.clone());
+    computed
+}
+
+/// CPU time, so that a busy machine does not make a small cluster look costly.
+fn thread_cpu_time() -> Duration {
+    Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+/// Refreshes the forecast and its alarms while this node leads. Never returns.
+pub(crate) async fn run(node: Arc<Node>) {
+    loop {
+        clock::beat(REFRESH_INTERVAL).await;
+        if node.leader() != node.id() {
+            let mut shared = node.forecaster.shared();
+            (shared.latest, shared.alarms) = Default::default();
+        }
+        if !planning::leads(&node) {
+            continue;
+        }
+        let leader = node.clone();
+        let refreshed = scheduling::run_below_real_time(move || {
+            let started = clock::moment();
+            let computed = refresh(&leader);
+            let transitions = leader.forecaster.shared().alarms.update(clock::moment(), &computed.forecast);
+            transitions.into_iter().for_each(|transition| log(&leader, transition));
+            if computed.at >= started { computed.cost } else { Duration::ZERO }
+        });
+        match refreshed.await.map_err(tokio::task::JoinError::try_into_panic) {
+            Ok(cost) => {
+                tokio::time::sleep((cost * DUTY_CYCLE_DIVISOR).saturating_sub(REFRESH_INTERVAL)).await;
+            }
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // Only the end of the runtime cancels it.
+            Err(Err(_)) => std::future::pending().await,
+        }
+    }
+}
+
+fn log(node: &Node, transition: Transition) {
+    match transition {
+        Transition::Raised(group, Condition::Down, reason) => {
+            node.log.raise(events::GroupDown { group, reason });
+        }
+        Transition::Raised(group, Condition::Degraded, reason) => {
+            node.log.raise(events::GroupDegraded { group, reason });
+        }
+        Transition::Raised(group, Condition::Unprotected, reason) => {
+            node.log.raise(events::GroupUnprotected { group, reason });
+        }
+        Transition::Cleared(group, condition) => {
+            node.log.raise(events::GroupAlarmCleared { group, condition: describe(condition).1.to_owned() });
+        }
+    }
+}
+
+/// The event number and the adjective of a condition.
+fn describe(condition: Condition) -> (u32, &'static str) {
+    match condition {
+        Condition::Down => (events::GroupDown::ENTRY.id, "down"),
+        Condition::Degraded => (events::GroupDegraded::ENTRY.id, "degraded"),
+        Condition::Unprotected => (events::GroupUnprotected::ENTRY.id, "unprotected"),
+    }
+}
+
+/// The alarms of groups; those with the same cause share one. A group for which `has_down_alarm` holds gets no second
+/// alarm for being down.
+pub(crate) fn alarms(
+    node: &Node,
+    forecast: &Forecast,
+    has_down_alarm: impl Fn(&GroupName) -> bool,
+) -> Vec<Alarm> {
+    let (state, mut by_cause) = (node.state(), BTreeMap::<_, Vec<String>>::new());
+    for (group, condition, reason) in node.forecaster.shared().alarms.active(forecast) {
+        if condition == Condition::Down && has_down_alarm(group) {
+            continue;
+        }
+        let loss = forecast
+            .get(group)
+            .and_then(|it| it.losses.first())
+            .filter(|_| condition == Condition::Unprotected);
+        let remedy = loss.and_then(|loss| loss.remedy.as_ref()).map(|remedy| format!("; remedy: {remedy}"));
+        let owner =
+            || state.groups.get(group)?.copies.keys().find_map(|id| execution::overview::name(&state, *id));
+        let about = loss.map(|loss| loss.node.clone()).or_else(owner).unwrap_or_else(|| node.name().clone());
+        let cause = (condition, about, format!("{reason}{}", remedy.unwrap_or_default()));
+        by_cause.entry(cause).or_default().push(group.to_string());
+    }
+    let alarm =
+        |((condition, about, reason), groups): ((Condition, model::NodeName, String), Vec<String>)| {
+            let (event, adjective) = describe(condition);
+            let subject = match groups.as_slice() {
+                [group] => format!("group {group} is"),
+                few if few.len() <= GROUPS_NAMED_MAX => format!("groups {} are", few.join(", ")),
+                many => format!("{} groups are", many.len()),
+            };
+            Alarm { event, node: about.to_string(), text: format!("{subject} {adjective}: {reason}") }
+        };
+    by_cause.into_iter().map(alarm).collect()
+}
