@@ -10,7 +10,7 @@
 //! is given to somebody else, the caller's own clock is asked again (`may_take`).
 
 use crate::order::{Order, Reports, is_of_newcomer};
-use model::stored::{ClusterState, CopyStage, GroupRecord};
+use model::stored::{ClusterState, Command, CopyStage, GroupRecord};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
 use planner::{Action, Plan, Standing, State, Step};
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +62,31 @@ pub enum Dispatch {
         /// The order for it.
         order: Order,
     },
+}
+
+/// The recipient and content of a [`Dispatch`].
+#[derive(Debug, Clone)]
+pub enum Request {
+    /// A command for the database.
+    Write(Box<Command>),
+    /// An order for a node.
+    Order(NodeId, Order),
+}
+
+impl From<Dispatch> for Request {
+    fn from(dispatch: Dispatch) -> Self {
+        Self::Write(Box::new(match dispatch {
+            Dispatch::Order { node, order } => return Self::Order(node, order),
+            Dispatch::Own { group, node, if_generation, failover } => {
+                Command::Own { group, node, if_generation, failover }
+            }
+            Dispatch::SetPrimary { group, node, generation, primary } => {
+                Command::SetPrimary { group, node, generation, primary }
+            }
+            Dispatch::Revoke { node, copies } => Command::Revoke { node, copies },
+            Dispatch::Free { node, copies } => Command::Release { node, copies },
+        }))
+    }
 }
 
 /// The key of a request that is under way.
@@ -376,4 +401,4 @@ fn failed_elsewhere(record: &GroupRecord, node: NodeId) -> bool {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

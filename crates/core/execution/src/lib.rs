@@ -16,15 +16,18 @@
 //! in here: the state that it leads to is.
 //!
 //! Deliberately absent: choosing places (crate `planner`), counting leases (crate `lease`), and all I/O.
-//! Read next: [`order`], [`runner`], [`executor`].
+//! Read next: [`order`], [`runner`], [`executor`]; then [`leader`] and [`member`], the loops around them.
 
 pub mod executor;
 pub mod forecast;
+pub mod leader;
+pub mod member;
 pub mod occupied;
 pub mod order;
 pub mod overview;
 pub mod protection;
 pub mod runner;
+pub mod takeover_wait;
 
 pub use executor::{Dispatch, Executor, Key};
 pub use order::{CopyReport, FailureSeen, Order, Report, Reports, ResourceReport, Sequel};

@@ -144,7 +144,7 @@ async fn start(node: &Arc<Node>, identity: &Identity) -> Result<TheEngine, NoEng
     store::engine::engine_follows(timers.heartbeat);
     let transport = Arc::new(PeerTransport(Arc::downgrade(node)));
     let sink = Arc::new(Notices(node.log.clone()));
-    let hooks = Arc::new(crate::leading::lease::Hooks(Arc::downgrade(node)));
+    let hooks = node.leading.leases.clone();
     let executor = Arc::new(RealTimeCommitter);
     Ok(Engine::start_with_leases(settings, store, executor, transport, sink, hooks).await?)
 }

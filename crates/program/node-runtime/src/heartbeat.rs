@@ -32,7 +32,7 @@ pub async fn run(node: Arc<Node>) {
         before = now;
         sequence += 1;
         send(&node, &own_ips, sequence);
-        crate::running::lease::beat(&node);
+        crate::leases::renewal::beat(&node);
         let changes = node.peers(|peers| peers.tick(now));
         raise_changes(&node, changes);
     }

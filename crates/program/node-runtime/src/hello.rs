@@ -38,6 +38,7 @@ pub async fn greet(node: Arc<Node>) {
         }
         let mut well = true;
         let mut welcomed = false;
+        let mut unanswered = BTreeSet::new();
         for member in node.other_members() {
             match greet_one(&node, &member, &mut told_versions).await {
                 Greeting::Welcome => {
@@ -45,9 +46,10 @@ pub async fn greet(node: Arc<Node>) {
                     node.confirmation.is_given.store(true, Ordering::Relaxed);
                 }
                 Greeting::NotYet => well = false,
-                Greeting::Absent => {}
+                Greeting::Absent => drop(unanswered.insert(member.id)),
             }
         }
+        node.unanswered_greetings.send_replace(unanswered);
         if welcomed && well {
             node.obstacle.send_if_modified(|own| {
                 let over = matches!(own, Obstacle::Duplicate { .. } | Obstacle::Incompatible { .. });

@@ -4,7 +4,7 @@
 //! * [`engine`]: runs the cluster database; `write` changes it, wherever the leader is.
 //! * [`enter`] and [`hello`]: forming and joining a cluster, and meeting its members; [`heartbeat`]: who is up;
 //!   [`upgrade`]: which version they speak.
-//! * [`planning`], [`leading`]: plans, and the leader's half of carrying them out, leases included.
+//! * [`planning`], [`leading`]: plans, and the leader's half of carrying them out; [`leases`]: granting and renewing leases.
 //! * [`third_vote`]: the third vote of two nodes, in a place that runs no code.
 //! * [`running`]: the resources of this node, its lease gate and its watchdog.
 //! * [`status`], [`types`]: what people and agents ask; [`forecast`]: whether groups survive the loss of a node.
@@ -25,6 +25,7 @@ pub mod heartbeat;
 pub mod hello;
 pub mod hooks;
 pub mod leading;
+pub mod leases;
 pub mod lifecycle;
 pub mod node;
 pub mod parts;

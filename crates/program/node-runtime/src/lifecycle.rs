@@ -2,7 +2,7 @@
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
-use crate::{disk_watch, engine, heartbeat, hello, leading, parts, reconcile, running, third_vote};
+use crate::{disk_watch, engine, heartbeat, hello, leading, leases, parts, reconcile, running, third_vote};
 use node_data::identity;
 use std::sync::Arc;
 
@@ -31,8 +31,9 @@ pub fn start_parts(node: &Arc<Node>) {
     parts::keep_running(node, "failover probes", crate::forecast::probe::run);
     parts::keep_running(node, "notifications", crate::hooks::notifications::run);
     parts::keep_running(node, "checks of this node", crate::hooks::checks::run);
-    parts::keep_running(node, "lease grants", leading::lease::run);
-    parts::keep_running(node, "profile changes", leading::lease::settle_profile);
+    parts::keep_running(node, "lease grants", leases::run);
+    parts::keep_running(node, "reachability", leading::reachability::run);
+    parts::keep_running(node, "profile changes", leases::settle_profile);
     parts::keep_running(node, "monitor events", running::listen);
     parts::keep_running(node, "status reports", running::reporting::run);
     parts::keep_running(node, "lease gate", running::gates::maintain);

@@ -1,7 +1,7 @@
 //! The node: what the parts of the daemon share.
 //!
-//! Every part is a task with one purpose that reads and writes here; none calls another. Locks are
-//! held for a few instructions and never across an `await`.
+//! Every part is a task with one purpose that reads and writes here. Locks are held for a few instructions and never across
+//! an `await`.
 
 pub mod obstacle;
 pub mod quorum;
@@ -28,7 +28,7 @@ use obstacle::Obstacle;
 use peer_network::tls::{self, TlsError};
 use peer_network::{Book, CallError, Links};
 use rustls::ServerConfig;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -88,6 +88,8 @@ pub struct Node {
     pub confirmation: Confirmation,
     /// Woken when somebody is there who may not have been greeted yet.
     pub greeting_wanted: Notify,
+    /// The members that did not answer the latest round of greetings.
+    pub unanswered_greetings: watch::Sender<BTreeSet<NodeId>>,
     /// Woken when the daemon is to stop in order and start the installed program.
     pub restart_wanted: Notify,
     /// Set once, when the daemon ends: what was stopped then is not started again.
@@ -151,6 +153,7 @@ impl Node {
             third_vote: ThirdVote::default(),
             confirmation: Confirmation::default(),
             greeting_wanted: Notify::new(),
+            unanswered_greetings: watch::Sender::default(),
             restart_wanted: Notify::new(),
             ends: AtomicBool::new(false),
             engine: RwLock::new(None),

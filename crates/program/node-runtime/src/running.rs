@@ -7,7 +7,6 @@
 //!
 //! * `agents`: what agents ask of the cluster, and note for it.
 //! * `gates`: the lease gate of this node, and `keeper`: who holds it while there is no daemon.
-//! * `lease`: asking for the lease, with each heartbeat.
 //! * `reporting`: telling the leader what runs here.
 //! * `restarts`: the pause of a node that is restarted again and again.
 //! * `lifetimes`: what is beneath the gate.
@@ -23,7 +22,6 @@ pub mod agents;
 pub mod awake;
 pub mod gates;
 mod keeper;
-pub mod lease;
 pub mod leaving;
 pub mod lifetimes;
 pub mod notes;
@@ -37,6 +35,7 @@ pub mod watchdog;
 
 use crate::config::Config;
 use crate::leading::fencing::target::{FenceTarget, unfence};
+use crate::leases::renewal as lease;
 use crate::node::Node;
 use api::Problem;
 use execution::{Clock, Effect, FailureSeen, Order, Report, Runner};
@@ -190,23 +189,13 @@ pub fn applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
         // First of all: whoever is started now asks for it.
         agents::update_monitors(node);
         notes::follow_database(node, state);
-        let (held, following) = (state.copies_of(id), state.following(id));
         let settings = lease::settings(node);
         let keeps_its_word = gates::keeps_its_word(node, id, state);
-        let has_own_storage = state.shared_storage(id).is_none();
         let owns_first_group = with(node, |runner| {
-            let owned_nothing = runner.owns_nothing();
             runner.keeps_its_word(keeps_its_word);
-            runner.has_own_storage(has_own_storage);
             // What is vouched for of pauses may be otherwise.
             runner.set_settings(settings);
-            runner.failures_known(|group, resource| {
-                let record = state.groups.get(group);
-                record
-                    .is_some_and(|record| record.failures.iter().any(|failure| failure.resource == *resource))
-            });
-            runner.applied(now(), state.revision, &state.spec, held, following);
-            owned_nothing && !runner.owns_nothing()
+            execution::member::apply_database(runner, now(), id, state)
         });
         if owns_first_group == Some(true) {
             lease::beat(node);

@@ -10,7 +10,7 @@
 //! one network of two costs a part of one call and no more. Sending twice is safe: the engine's
 //! messages are idempotent, and a write carries the id by which it is recognised.
 
-use super::paths::INCARNATION;
+use super::paths::{INCARNATION, MEMBERS, RAFT};
 use crate::tls::{self, connect};
 use api::Problem;
 use bytes::Bytes;
@@ -40,6 +40,15 @@ const SHORTEST_SHARE: Duration = Duration::from_millis(25);
 
 /// Connections that are kept although nothing is under way on them.
 const IDLE_MAX: usize = 8;
+
+/// A call with a longer timeout than this is checked by a probe, so that it fails early if the node is unreachable.
+const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long such a call may be unanswered before the probe is sent.
+const PROBE_DELAY: Duration = Duration::from_millis(500);
+
+/// The timeout of that probe, for all networks together.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a call failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -114,7 +123,8 @@ impl Links {
 
     /// Calls a member: POSTs `body` and returns the answer's body.
     ///
-    /// `well` says of each of the member's networks, by its place, whether heartbeats arrive on it.
+    /// `well` says of each of the member's networks, by its place, whether heartbeats arrive on it. A long `limit` is for
+    /// a node that works on the request: one that does not answer a probe either is not waited for.
     ///
     /// # Errors
     /// [`CallError`].
@@ -122,6 +132,29 @@ impl Links {
         &self,
         to: &MemberHint,
         well: impl Fn(usize) -> bool,
+        path: &str,
+        body: Bytes,
+        limit: Duration,
+    ) -> Result<Bytes, CallError> {
+        let call = self.call_on_any_network(to, &well, path, body, limit);
+        // A witness does not serve the probe, and a snapshot may saturate the link.
+        if limit <= LONG_CALL_TIMEOUT || to.witness || path == RAFT {
+            return call.await;
+        }
+        let probe = async {
+            tokio::time::sleep(PROBE_DELAY).await;
+            self.call_on_any_network(to, &well, MEMBERS, Bytes::new(), PROBE_TIMEOUT).await
+        };
+        tokio::select! {
+            answer = call => answer,
+            Err(error @ CallError::NoAnswer(_)) = probe => Err(error),
+        }
+    }
+
+    async fn call_on_any_network(
+        &self,
+        to: &MemberHint,
+        well: &impl Fn(usize) -> bool,
         path: &str,
         body: Bytes,
         limit: Duration,

@@ -8,6 +8,8 @@ pub const REPORT: &str = "/peer/v1/report";
 pub const ORDER: &str = "/peer/v1/order";
 /// Several of them, each with an answer. Since protocol 2.
 pub const ORDERS: &str = "/peer/v1/orders";
+/// The leader's probe, answered with `execution::leader::reachability::BrokenLinks`. Since protocol 3.
+pub const LINKS: &str = "/peer/v1/links";
 /// The groups as the asked node knows them, and which of them wait for a person.
 pub const GROUPS: &str = "/peer/v1/groups";
 /// The leader's probe of failover conditions: `forecast::probe::ProbeRequest`, answered with a `ProbeResponse`. Releases

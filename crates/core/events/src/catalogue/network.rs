@@ -23,6 +23,36 @@ catalogue! {
     cause: "That network works again.",
     remedy: "Nothing is wrong. If it comes and goes, look at cables and switch ports.";
 
+    20410 NodeUnreachable "NODE_UNREACHABLE" Error {
+        /// the node
+        node: NodeName,
+        /// what fails, and in which direction
+        problem: String,
+    } => "Node {node} sends heartbeats but cannot be used: {problem}."
+    cause: "A firewall rule, a route or a switch drops packets in one direction or of one protocol, or the \
+            node's disk is stalled. The node gets no groups. Its groups are taken over when its lease \
+            expires or the leader has an order for it.",
+    remedy: "Allow TCP and UDP on the cluster port in both directions between all members (`nft list ruleset`), \
+             and check the disk of `data_dir` on that node. The node is used again automatically.";
+
+    20411 NodeReachable "NODE_REACHABLE" Information {
+        /// the node
+        node: NodeName,
+    } => "Node {node} exchanges requests with the leader and replicates the database again."
+    cause: "The fault reported by event 20410 is gone.",
+    remedy: "Nothing is wrong. `steadfast status` shows where the groups run now.";
+
+    20412 PeerLinkBroken "PEER_LINK_BROKEN" Warning {
+        /// the node that reports the fault
+        node: NodeName,
+        /// what fails, and in which direction
+        problem: String,
+    } => "Node {node} has a broken link to a member that is up: {problem}."
+    cause: "A firewall rule, a route or a switch drops traffic between two members. The cluster works while \
+            the leader reaches both, but they may be unable to form a quorum when the leader is lost.",
+    remedy: "Allow TCP and UDP on the cluster port in both directions between all members, including the \
+             witness (`nft list ruleset`).";
+
     1127 InterfaceFailed "INTERFACE_FAILED" Error {
         /// the address
         address: Endpoint,

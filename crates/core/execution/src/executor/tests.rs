@@ -28,7 +28,7 @@ fn member(name: &str) -> NodeRecord {
 }
 
 /// Two members, and a group of which the first has a copy in this stage.
-fn state(stage: CopyStage) -> ClusterState {
+pub(crate) fn state(stage: CopyStage) -> ClusterState {
     let one = ResourceSpec {
         name: "d".parse().unwrap(),
         kind: "dummy".parse().unwrap(),

@@ -136,6 +136,7 @@ fn members() -> Router<Arc<Node>> {
         .route(peer_paths::RAFT, post(peers::raft))
         .route(peer_paths::LEASE, post(execution::lease))
         .route(peer_paths::REPORT, post(execution::report))
+        .route(peer_paths::LINKS, post(execution::links))
         .route(peer_paths::GROUPS, post(execution::groups))
         .route(peer_paths::FAILOVER_PROBE, post(execution::failover_probe))
         .route(peer_paths::RESOURCE, post(resources::on_this_node))

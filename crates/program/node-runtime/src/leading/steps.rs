@@ -1,7 +1,9 @@
 //! Asking the database and the nodes for what a plan wants now.
 
-use super::{StepResult, answered};
+use super::answered;
 use crate::node::Node;
+use execution::executor::Request;
+use execution::leader::{ORDER_TIMEOUT, StepResult};
 use execution::{Dispatch, Key, Order};
 use model::stored::{Actor, Command, NewOwner, Outcome, Proposal};
 use model::{GroupName, Incarnation, NodeId, RequestId};
@@ -10,11 +12,7 @@ use peer_network::paths;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 use tokio::runtime::Handle;
-
-/// How long a node may take to say that it is at it: it may have to wait for the database to arrive there.
-const LIMIT: Duration = Duration::from_secs(3);
 
 /// Takes steps on the daemon's runtime, beside the thread that plans.
 pub(super) struct Steps {
@@ -35,22 +33,21 @@ impl Steps {
         let mut orders: BTreeMap<NodeId, Vec<(Key, Order)>> = BTreeMap::new();
         for (key, dispatch) in taken {
             tracing::debug!(?key, "asked");
-            match dispatch {
-                Dispatch::Own { group, node, if_generation, failover } => {
-                    owners.push((key, NewOwner { group, node, if_generation, failover }));
-                }
-                Dispatch::Order { node, order } => orders.entry(node).or_default().push((key, order)),
-                Dispatch::SetPrimary { group, node, generation, primary } => {
-                    self.write(key, Command::SetPrimary { group, node, generation, primary });
-                }
-                Dispatch::Revoke { node, copies } => self.write(key, Command::Revoke { node, copies }),
-                Dispatch::Free { node, copies } => self.write(key, Command::Release { node, copies }),
+            match Request::from(dispatch) {
+                Request::Order(node, order) => orders.entry(node).or_default().push((key, order)),
+                Request::Write(command) => match *command {
+                    Command::Own { group, node, if_generation, failover } => {
+                        owners.push((key, NewOwner { group, node, if_generation, failover }));
+                    }
+                    command => self.write(key, command),
+                },
             }
         }
         for some in owners.chunks(if together { OWNERS_IN_A_COMMAND } else { 1 }) {
             self.runtime.spawn(give_groups(self.node.clone(), some.to_vec()));
         }
         for (whom, orders) in orders {
+            self.node.leading.reachability().order_sent(whom);
             for some in orders.chunks(if together { ORDERS_IN_A_MESSAGE } else { 1 }) {
                 self.runtime.spawn(give_orders(self.node.clone(), whom, some.to_vec()));
             }
@@ -121,10 +118,10 @@ async fn ordered(
     }
     let answers = match orders {
         [(_, order)] => {
-            let answer = node.call_json::<(Incarnation, u64)>(whom, paths::ORDER, order, LIMIT).await;
+            let answer = node.call_json::<(Incarnation, u64)>(whom, paths::ORDER, order, ORDER_TIMEOUT).await;
             answer.map(|answer| vec![Ok(answer)])
         }
-        _ => node.call_json::<Vec<_>>(whom, paths::ORDERS, &all, LIMIT).await,
+        _ => node.call_json::<Vec<_>>(whom, paths::ORDERS, &all, ORDER_TIMEOUT).await,
     };
     let nothing = |why: String| vec![Err(why); orders.len()];
     match answers {

@@ -55,6 +55,7 @@ pub async fn groups_here(node: &Arc<Node>) -> ClusterGroups {
         let leads = crate::planning::leads(&here);
         let mut alarms = if leads { super::alarms::not_safe(&here) } else { Vec::new() };
         alarms.extend(super::alarms::slow_witness(&here));
+        alarms.extend(crate::leading::reachability::alarms(&here));
         let forecast = forecast::current(&here).unwrap_or_default();
         let groups = shown_groups(&here, &forecast);
         alarms.extend(forecast_alarms(&here, &forecast, &groups));

@@ -37,6 +37,7 @@ mod guard;
 mod hooks;
 mod hostile_input;
 mod import;
+mod link_faults;
 mod mariadb;
 mod mixed_versions;
 mod network_faults;

@@ -6,6 +6,8 @@ use crate::http::problem::Answer;
 use api::{Problem, ProblemKind};
 use axum::Json;
 use axum::extract::State;
+use execution::leader::reachability::BrokenLinks;
+use execution::member::ORDER_REVISION_TIMEOUT;
 use execution::{Order, Report, Sequel};
 use model::stored::{LeaseGrant, LeaseRequest};
 use model::{Incarnation, Revision};
@@ -16,10 +18,6 @@ use node_runtime::running::notify::{self, Happens};
 use node_runtime::status::groups::ClusterGroups;
 use resource_api::Note;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How long an order waits for the database to arrive here: somewhat less than its sender does.
-const APPLIED: Duration = Duration::from_secs(2);
 
 /// A node asks for its lease.
 pub(super) async fn lease(
@@ -28,7 +26,7 @@ pub(super) async fn lease(
     Body(request): Body<LeaseRequest>,
 ) -> Answer<Option<LeaseGrant>> {
     own_word(&peer, request.node)?;
-    Ok(Json(node_runtime::leading::lease::answer_request(&node, request).await))
+    Ok(Json(node_runtime::leases::answer_request(&node, request).await))
 }
 
 /// A node says what runs on it.
@@ -38,7 +36,13 @@ pub(super) async fn report(
     Body(report): Body<Report>,
 ) -> Answer<Sequel> {
     own_word(&peer, report.node)?;
-    Ok(Json(node_runtime::leading::reported(&node, report)))
+    Ok(Json(node.leading.receive_report(report)))
+}
+
+/// The leader's probe. It passes the same checks as an order.
+pub(super) async fn links(State(node): State<Arc<Node>>, peer: Peer) -> Answer<BrokenLinks> {
+    leader_only(&node, &peer)?;
+    Ok(Json(node_runtime::leading::reachability::broken_links(&node)))
 }
 
 /// The groups as this node knows them.
@@ -105,7 +109,7 @@ async fn follow_database(node: &Arc<Node>, revision: Revision) {
         }
     };
     // The runner refuses an order for which the state has not arrived.
-    let _ = tokio::time::timeout(APPLIED, arrived).await;
+    let _ = tokio::time::timeout(ORDER_REVISION_TIMEOUT, arrived).await;
     if let Some(id) = node.id().filter(|_| !node.running.has_applied(revision)) {
         node_runtime::running::applied(node, id, &engine.state());
     }

@@ -5,11 +5,14 @@
 //! and the simulation of `lease`, and the tests of `lease::bound` and `execution::runner`.
 
 use crate::tests::cluster::faults::Fault;
-use crate::tests::cluster::world::run;
-use execution::Target;
-use model::GroupName;
+use crate::tests::cluster::specification::index;
+use crate::tests::cluster::world::{World, run};
+use execution::{Target, takeover_wait};
+use lease::Wait;
 use model::desired::{ClusterSpec, Exclusive};
-use model::stored::{ClusterState, GateKind, NodeMeans, StorageReach};
+use model::stored::{ClusterState, CopyStage, GateKind, NodeMeans, StorageReach};
+use model::{GroupName, NodeId};
+use planner::Takeover;
 use resource_api::ResourceId;
 
 /// What is done wrong.
@@ -50,6 +53,8 @@ pub(crate) enum Broken {
     SameLife,
     /// A node follows orders for any ownership of a group that it has.
     OrdersOfAnyGeneration,
+    /// A leader uses every node whose heartbeats arrive. Only a lasting fault shows it: see `link_faults`.
+    HeartbeatsTrusted,
 }
 
 impl Broken {
@@ -88,7 +93,7 @@ impl Broken {
 
     /// Whether something runs twice for it. Otherwise something may not run at all.
     pub(crate) fn is_about_safety(self) -> bool {
-        !matches!(self, Self::Nothing | Self::SameLife)
+        !matches!(self, Self::Nothing | Self::SameLife | Self::HeartbeatsTrusted)
     }
 
     /// The faults that such a bug is about; all of them, where nothing is broken. Among all others it would take
@@ -96,7 +101,7 @@ impl Broken {
     pub(crate) fn faults(self) -> &'static [Fault] {
         use Fault::{Administrator, Clock, Cut, Freeze, Heal, KillDaemon, KillMachine, Stall};
         match self {
-            Self::Nothing => &Fault::ALL,
+            Self::Nothing | Self::HeartbeatsTrusted => &Fault::ALL,
             Self::FromReceipt | Self::NoInFlight | Self::NoQuorum => &[Cut, Freeze, Heal],
             Self::FedWhatIsOverdue
             | Self::MonitorIgnoresDeadline
@@ -113,8 +118,72 @@ impl Broken {
     }
 }
 
+impl World {
+    /// A broken leader's answer to when a copy may be taken over; `None` where it answers correctly.
+    pub(crate) fn broken_takeover(
+        &self,
+        node: usize,
+        group: &GroupName,
+        owner: NodeId,
+        wait: Wait,
+    ) -> Option<Takeover> {
+        let daemon = &self.daemons[node];
+        let copy = daemon.state.groups.get(group)?.copies.get(&owner)?;
+        match (self.broken, wait) {
+            (Broken::NoInFlight, Wait::For(span)) => Some(self.takeover_after(
+                node,
+                group,
+                owner,
+                Wait::For(span.saturating_sub(self.timers.in_flight)),
+            )),
+            (Broken::TakeoverByWallClock, _) => {
+                let due_ms = *daemon.leading.due_ms.get(&(group.clone(), owner, copy.generation))?;
+                Some(if due_ms <= self.clock(node).wall.unix_ms() {
+                    Takeover::Now
+                } else {
+                    Takeover::At(due_ms)
+                })
+            }
+            (Broken::RevocationSkipped, _) if copy.stage == CopyStage::Held => {
+                let seen = daemon.peers.last_seen(self.now(node), owner);
+                let is_over = index(owner) != node && seen.is_some_and(|seen| Wait::For(seen) >= wait);
+                Some(if is_over { Takeover::Now } else { Takeover::Never("held".to_owned()) })
+            }
+            _ => {
+                let believed = state_with_better_means(self.broken, &daemon.state)?;
+                Some(self.takeover_after(
+                    node,
+                    group,
+                    owner,
+                    takeover_wait::wait(&believed, group, owner, copy),
+                ))
+            }
+        }
+    }
+
+    /// For [`Broken::TakeoverByWallClock`]: fixes the end of each new wait in wall-clock time.
+    pub(crate) fn note_wall_clock_deadlines(&mut self, node: usize) {
+        if self.broken != Broken::TakeoverByWallClock {
+            return;
+        }
+        let state = self.daemons[node].state.clone();
+        for (group, record) in &state.groups {
+            for (owner, copy) in record.copies.iter().filter(|(_, copy)| copy.stage == CopyStage::Revoked) {
+                let wait = takeover_wait::wait(&state, group, *owner, copy);
+                if let Takeover::At(at_ms) = self.takeover_after(node, group, *owner, wait) {
+                    self.daemons[node]
+                        .leading
+                        .due_ms
+                        .entry((group.clone(), *owner, copy.generation))
+                        .or_insert(at_ms);
+                }
+            }
+        }
+    }
+}
+
 /// The state on which a leader bases its waits, if it ignores a part of what nodes report.
-pub(crate) fn state_with_better_means(broken: Broken, state: &ClusterState) -> Option<ClusterState> {
+fn state_with_better_means(broken: Broken, state: &ClusterState) -> Option<ClusterState> {
     let improve = |means: &mut NodeMeans| match broken {
         Broken::SharedStorageIgnored => means.storage = Some(StorageReach::default()),
         _ => (means.gate, means.cgroup_gate) = (Some(GateKind::Bpf), true),

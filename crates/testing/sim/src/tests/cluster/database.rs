@@ -7,6 +7,7 @@
 use crate::disk::{Power, SimFile};
 use crate::runtime::{Machines, Process};
 use crate::tests::cluster::broken::Broken;
+use crate::tests::cluster::net::Protocol;
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Handle, World};
 use futures::channel::oneshot;
@@ -326,6 +327,9 @@ async fn exchange(
     to: usize,
     message: Vec<u8>,
 ) -> Result<Vec<u8>, TransportError> {
+    if handle.get().is_some_and(|world| world.lock().net.is_blocked(Protocol::Requests, from, to)) {
+        return pending().await;
+    }
     pass(&handle, from, to).await;
     let answer = {
         let Some(world) = handle.get() else { return pending().await };

@@ -109,14 +109,11 @@ impl World {
         self.daemons[node].looks_at_means = self.now(node).plus(Duration::from_micros(first_us));
     }
 
-    /// The runner hears whether the database promises more of its node than there is, and whose the storage is.
+    /// The runner hears whether the database promises more of its node than there is.
     pub(crate) fn compare_means(&mut self, node: usize, state: &ClusterState) {
         let Some(member) = state.nodes.get(&id(node)).filter(|_| self.default_gate) else { return };
         let keeps_its_word = !member.means.promise_more_than(&self.means(node));
-        let is_own = state.shared_storage(id(node)).is_none();
-        let runner = &mut self.daemons[node].runner;
-        runner.keeps_its_word(keeps_its_word);
-        runner.has_own_storage(is_own);
+        self.daemons[node].runner.keeps_its_word(keeps_its_word);
         if member.means.storage.as_ref() == Some(&self.machines[node].equipment.reach()) {
             self.oracle.puts_storage_to_use(self.now_us, node);
         }

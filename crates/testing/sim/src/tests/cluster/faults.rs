@@ -2,6 +2,7 @@
 
 use crate::runtime::Process;
 use crate::tests::cluster::machine::DISK_US;
+use crate::tests::cluster::net::Protocol;
 use crate::tests::cluster::shell::Daemon;
 use crate::tests::cluster::specification::{STALL, applied_file};
 use crate::tests::cluster::world::{Event, Of, World};
@@ -18,6 +19,8 @@ pub(crate) enum Fault {
     Stall,
     /// The network is cut.
     Cut,
+    /// A link fails in one direction, or for one protocol.
+    Block,
     /// The network is whole again.
     Heal,
     KillDaemon,
@@ -43,13 +46,14 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// As often as each stands here, it happens.
-    pub(crate) const ALL: [Self; 55] = {
+    pub(crate) const ALL: [Self; 59] = {
         use Fault::{Administrator, Cut, Freeze, Heal, KillDaemon, KillMachine, Service, SlowDisk, Stall};
-        let mut all = [Administrator; 55];
+        let mut all = [Administrator; 59];
         let often = [
             (Freeze, 4),
             (Stall, 4),
             (Cut, 8),
+            (Fault::Block, 4),
             (Heal, 6),
             (KillDaemon, 4),
             (KillMachine, 4),
@@ -100,6 +104,7 @@ impl World {
             }
             Fault::Stall => self.stall(node),
             Fault::Cut => self.cut(node),
+            Fault::Block => self.block(node),
             Fault::Heal => self.net.heal(),
             Fault::KillDaemon => self.kill_daemon(node),
             Fault::KillMachine => self.kill_machine(node),
@@ -179,6 +184,16 @@ impl World {
             // It flaps: soon it is over, and soon after that something else comes.
             self.net.heal();
             self.isolate(node, true, true);
+        }
+    }
+
+    fn block(&mut self, node: usize) {
+        let protocol = [Protocol::Heartbeats, Protocol::Requests][self.dice.one_of(2)];
+        let other = self.any();
+        match self.dice.within(0, 3) {
+            0 => self.net.block_inbound(protocol, node),
+            1 => self.net.block(protocol, other, node),
+            _ => self.net.drop_packets(other, node),
         }
     }
 

@@ -1,11 +1,13 @@
 //! Two networks. What goes over connections takes whichever is open, and is late rather than lost; heartbeats
-//! are datagrams, go over each, and are lost.
+//! are datagrams, go over each, and are lost. A link can be cut in one direction, or blocked for one protocol.
 
 use crate::tests::cluster::world::{Event, Of, World};
+use execution::leader::reachability::BrokenLinks;
 use execution::{Order, Report, Sequel};
 use model::Incarnation;
 use model::stored::{Heartbeat, LeaseGrant, LeaseRequest, Outcome, Proposal};
 use model::{GroupName, RequestId};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) const NETWORKS: usize = 2;
@@ -37,6 +39,8 @@ pub(crate) enum Message {
         request: RequestId,
         outcome: Option<Outcome>,
     },
+    Probe,
+    ProbeAnswer(BrokenLinks),
     /// Only where something is broken: start, before anything is committed.
     StartEarly(GroupName),
 }
@@ -44,7 +48,15 @@ pub(crate) enum Message {
 impl Message {
     /// Whether it answers something that one life of a daemon has asked over its connection.
     fn is_answer(&self) -> bool {
-        matches!(self, Self::Reported { .. } | Self::Ordered { .. } | Self::Decided { .. })
+        matches!(
+            self,
+            Self::Reported { .. } | Self::Ordered { .. } | Self::Decided { .. } | Self::ProbeAnswer(_)
+        )
+    }
+
+    /// Whether it travels on a connection that its sender opened.
+    fn is_request(&self) -> bool {
+        !self.is_answer() && !matches!(self, Self::Grant(_))
     }
 
     /// Whether it is nothing new to whoever gets it twice.
@@ -53,18 +65,57 @@ impl Message {
     }
 }
 
+/// What a firewall rule blocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Protocol {
+    /// UDP.
+    Heartbeats,
+    /// TCP connections that the sender opens. Its answers on connections of the other node pass.
+    Requests,
+}
+
 pub(crate) struct Network {
+    /// What is blocked on all networks: protocol, from, to.
+    blocked: BTreeSet<(Protocol, usize, usize)>,
     /// Who hears nothing from whom: by network, from, to.
     pub(crate) cut: Vec<Vec<Vec<bool>>>,
 }
 
 impl Network {
     pub(crate) fn new(nodes: usize) -> Self {
-        Self { cut: vec![vec![vec![false; nodes]; nodes]; NETWORKS] }
+        Self { blocked: BTreeSet::new(), cut: vec![vec![vec![false; nodes]; nodes]; NETWORKS] }
     }
 
     pub(crate) fn heal(&mut self) {
         self.cut.iter_mut().flatten().flatten().for_each(|cut| *cut = false);
+        self.blocked.clear();
+    }
+
+    pub(crate) fn block(&mut self, protocol: Protocol, from: usize, to: usize) {
+        if from != to {
+            self.blocked.insert((protocol, from, to));
+        }
+    }
+
+    pub(crate) fn block_inbound(&mut self, protocol: Protocol, to: usize) {
+        (0..self.cut[0].len()).for_each(|from| self.block(protocol, from, to));
+    }
+
+    /// Drops all packets in one direction. Without acknowledgements, TCP fails in the other direction too. A plain `cut`
+    /// is harsher for safety: there, requests arrive whose answers do not.
+    pub(crate) fn drop_packets(&mut self, from: usize, to: usize) {
+        self.block(Protocol::Heartbeats, from, to);
+        self.block(Protocol::Requests, from, to);
+        self.block(Protocol::Requests, to, from);
+    }
+
+    pub(crate) fn is_blocked(&self, protocol: Protocol, from: usize, to: usize) -> bool {
+        self.blocked.contains(&(protocol, from, to))
+    }
+
+    /// Whether a request would be answered, as far as the network goes.
+    pub(crate) fn can_request(&self, from: usize, to: usize) -> bool {
+        !self.is_blocked(Protocol::Requests, from, to) && self.is_open(from, to) && self.is_open(to, from)
     }
 
     fn is_open(&self, from: usize, to: usize) -> bool {
@@ -75,6 +126,9 @@ impl Network {
 impl World {
     /// Says something to a node, or to oneself.
     pub(crate) fn say(&mut self, from: usize, to: usize, message: Message) {
+        if message.is_request() && self.net.is_blocked(Protocol::Requests, from, to) {
+            return;
+        }
         let to_life = message.is_answer().then_some(self.daemons[from].asked_by[to]);
         let event = Event::Receive { from, life: self.daemons[from].life, to_life, message };
         if from == to {
@@ -111,7 +165,9 @@ impl World {
         let (bad, life) = (self.is_bad(), self.daemons[node].life);
         for network in 0..NETWORKS {
             for to in (0..self.daemons.len()).filter(|to| *to != node) {
-                if self.net.cut[network][node][to] || bad && self.dice.per_mille(30) {
+                let is_lost =
+                    self.net.cut[network][node][to] || self.net.is_blocked(Protocol::Heartbeats, node, to);
+                if is_lost || bad && self.dice.per_mille(30) {
                     continue;
                 }
                 let late = if bad && self.dice.per_mille(10) { 500_000 } else { 1_000 };

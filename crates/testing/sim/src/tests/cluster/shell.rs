@@ -1,4 +1,4 @@
-//! A node's daemon: what `node_runtime::running` does around the runner, and who gets which message.
+//! A node's daemon: drives `execution::member` and the runner, executes their effects, and routes messages.
 
 use crate::runtime::Process;
 use crate::tests::cluster::broken::Broken;
@@ -7,6 +7,7 @@ use crate::tests::cluster::leading::Leading;
 use crate::tests::cluster::net::{Message, NETWORKS};
 use crate::tests::cluster::specification::{id, index};
 use crate::tests::cluster::world::{Event, World};
+use execution::member::{self, ORDER_REVISION_TIMEOUT, OutgoingReport, Reporter};
 use execution::{Effect, Order, Runner, Sequel};
 use lease::Voter;
 use membership::peers::PeerTable;
@@ -18,18 +19,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// As in the daemon: what has not changed is told again so often.
-const ANYWAY: Duration = Duration::from_secs(1);
-
-/// As in the daemon: how long the leader may take to answer.
-const LIMIT: Duration = Duration::from_secs(2);
-
 /// As in the daemon: how long one attempt at a write may take, and when it is tried again.
 pub(crate) const ATTEMPT: Duration = Duration::from_secs(5);
 const AGAIN: Duration = Duration::from_millis(500);
-
-/// As in the daemon: how long an order waits for the database to arrive.
-const APPLIED: Duration = Duration::from_secs(2);
 
 /// Who waits for the outcome of a proposal.
 #[derive(Debug, Clone)]
@@ -51,22 +43,6 @@ struct Ordered {
     from: usize,
     order: Order,
     number: u64,
-}
-
-#[derive(Default)]
-struct Telling {
-    /// Whom we told last, and up to which number.
-    told: Option<(usize, u64)>,
-    under_way: Option<UnderWay>,
-    said: Moment,
-}
-
-#[derive(Clone, Copy)]
-struct UnderWay {
-    number: u64,
-    leader: usize,
-    report: u64,
-    sent: Moment,
 }
 
 /// A daemon in one life.
@@ -99,7 +75,7 @@ pub(crate) struct Daemon {
     sequence: u64,
     ticked: Moment,
     decided: Moment,
-    telling: Telling,
+    reporter: Reporter,
     writes: Vec<Write>,
     orders: Vec<Ordered>,
 }
@@ -146,7 +122,7 @@ impl Daemon {
             sequence: 0,
             ticked: now,
             decided: now,
-            telling: Telling::default(),
+            reporter: Reporter::default(),
             writes: Vec::new(),
             orders: Vec::new(),
         }
@@ -194,10 +170,7 @@ impl World {
             boot: now,
         };
         self.send_beats(node, beat);
-        let request = self.with(node, |runner| runner.beat(clock));
-        if let Some(leader) = self.leader(node) {
-            self.say(node, leader, Message::Request(request));
-        }
+        self.renew_lease(node);
         self.daemons[node].peers.tick(now);
         self.authority_applies(node);
         self.grant(node);
@@ -205,7 +178,16 @@ impl World {
         self.write_down(node);
         self.follow_orders(node);
         self.report(node);
+        self.check_reachability(node);
         self.look(node);
+    }
+
+    fn renew_lease(&mut self, node: usize) {
+        let (clock, lease) = (self.clock(node), self.timers.lease);
+        let request = self.with(node, |runner| member::on_heartbeat(runner, clock, lease));
+        if let Some((request, leader)) = request.zip(self.leader(node)) {
+            self.say(node, leader, Message::Request(request));
+        }
     }
 
     /// Gives news to the runner, and carries out what follows; it may be frozen between the two.
@@ -421,10 +403,10 @@ impl World {
         if state.revision >= daemon.held.0 {
             daemon.held = (state.revision, state.copies_of(id(node)));
         }
-        let (held, following) = (state.copies_of(id(node)), state.following(id(node)));
-        let (revision, spec) = (state.revision, self.spec.clone());
         self.compare_means(node, &state);
-        self.with(node, |runner| runner.applied(clock, revision, &spec, held, following));
+        if self.with(node, |runner| member::apply_database(runner, clock, id(node), &state)) {
+            self.renew_lease(node);
+        }
         self.authority_applies(node);
         self.follow_orders(node);
         self.wake(node);
@@ -449,7 +431,7 @@ impl World {
 
     /// An order has come. It waits for what its leader had applied.
     fn ordered(&mut self, node: usize, from: usize, order: Order, number: u64) {
-        let until = self.now(node).plus(APPLIED);
+        let until = self.now(node).plus(ORDER_REVISION_TIMEOUT);
         if self.leader(node).is_some_and(|leader| leader != from) {
             self.say(node, from, Message::Ordered { answer: None, number });
             return;
@@ -486,35 +468,19 @@ impl World {
         Some((incarnation(self.daemons[node].life), report))
     }
 
-    /// Tells the leader what runs here: at once when it has changed, and from time to time when not.
+    /// Sends the report that is due.
     fn report(&mut self, node: usize) {
-        let now = self.now(node);
-        let Some(leader) = self.leader(node) else { return };
-        let daemon = &mut self.daemons[node];
-        let telling = &mut daemon.telling;
-        if let Some(under_way) = telling.under_way {
-            if now.since(under_way.sent) < LIMIT && under_way.leader == leader {
-                return;
-            }
-            *telling = Telling::default();
+        let (now, leader) = (self.now(node), self.leader(node).map(id));
+        let Daemon { reporter, runner, .. } = &mut self.daemons[node];
+        let due = reporter.poll(now, leader, runner.number(), |since| Some(runner.report(since)));
+        if let Some(OutgoingReport { attempt, leader, report }) = due {
+            self.say(node, index(leader), Message::Report { report, number: attempt });
         }
-        let since = telling.told.filter(|(whom, _)| *whom == leader).map_or(0, |(_, number)| number);
-        if since == daemon.runner.number() && now.since(telling.said) < ANYWAY {
-            return;
-        }
-        let report = daemon.runner.report(since);
-        let number = self.dice.next();
-        telling.said = now;
-        telling.under_way = Some(UnderWay { number, leader, report: report.number, sent: now });
-        self.say(node, leader, Message::Report { report, number });
     }
 
-    fn report_known(&mut self, node: usize, sequel: Sequel, number: u64) {
-        let telling = &mut self.daemons[node].telling;
-        let Some(under_way) = telling.under_way.take_if(|under_way| under_way.number == number) else {
-            return;
-        };
-        telling.told = (sequel == Sequel::Known).then_some((under_way.leader, under_way.report));
+    fn report_known(&mut self, node: usize, sequel: Sequel, attempt: u64) {
+        let now = self.now(node);
+        self.daemons[node].reporter.finished(now, attempt, Some(sequel));
         self.report(node);
     }
 
@@ -548,6 +514,10 @@ impl World {
             Message::Ordered { answer, number } => self.answered_order(node, number, answer),
             Message::Propose(proposal) => self.proposed(node, from, proposal),
             Message::Decided { request, outcome } => self.decided(node, request, outcome.as_ref()),
+            Message::Probe => self.probed(node, from),
+            Message::ProbeAnswer(links) => {
+                self.daemons[node].leading.reachability.probe_answered(id(from), &links);
+            }
             Message::StartEarly(group) => self.start_early(node, &group),
         }
     }
@@ -586,6 +556,3 @@ impl World {
         self.lease(node, group, until);
     }
 }
-
-/// What is asked and not answered yet, by number.
-pub(crate) type Asked<T> = BTreeMap<u64, (Moment, T)>;

@@ -106,6 +106,8 @@ pub(crate) struct World {
     pub(crate) default_gate: bool,
     /// How often watchdogs have restarted a machine.
     pub(crate) bites: usize,
+    /// How often a leader has raised an alarm about an unreachable node or a broken link.
+    pub(crate) link_alarms: usize,
     /// The gates are of nftables.
     pub(crate) timeouts: bool,
     /// Nothing is done to anybody, ever.
@@ -278,6 +280,9 @@ pub(crate) fn run_quietly(seed: u64, for_us: u64) -> Shown {
         if needless > 0 {
             world.lock().oracle.violations.push(format!("L2: {needless} needless steps"));
         }
+        if world.lock().link_alarms > 0 {
+            world.lock().oracle.violations.push("a false alarm about a link".to_owned());
+        }
         world.shown(0)
     })
 }
@@ -377,6 +382,7 @@ impl World {
             assumed,
             default_gate,
             bites: 0,
+            link_alarms: 0,
             timeouts,
             quiet,
             pause_us: [900_000, 1_800_000, 3_600_000][seed as usize / 2 % 3],

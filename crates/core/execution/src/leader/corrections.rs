@@ -11,18 +11,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A failure that was noticed before the change may be written down until then.
-const NOTED_FOR: Duration = Duration::from_secs(10);
+const CHANGE_RETENTION: Duration = Duration::from_secs(10);
 
 /// A request that was not carried out is repeated after this.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The groups that the file has changed lately.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Corrections {
     known: Option<Arc<ClusterState>>,
     changed: BTreeMap<GroupName, Change>,
 }
 
+#[derive(Debug)]
 struct Change {
     seen: Moment,
     at: Timestamp,
@@ -44,14 +45,14 @@ impl Corrections {
 
     /// The groups whose failures are to be cleared now.
     pub(super) fn due(&mut self, state: &ClusterState, now: Moment) -> Vec<GroupName> {
-        self.changed.retain(|_, change| now.since(change.seen) < NOTED_FOR);
+        self.changed.retain(|_, change| now.since(change.seen) < CHANGE_RETENTION);
         let mut due = Vec::new();
         for (group, change) in &mut self.changed {
             let is_stale = |record: &GroupRecord| {
                 record.failures.iter().any(|failure| failure.at < change.at)
                     || record.failovers.iter().any(|at| *at < change.at)
             };
-            let was_asked = change.asked.is_some_and(|asked| now.since(asked) < AGAIN);
+            let was_asked = change.asked.is_some_and(|asked| now.since(asked) < RETRY_DELAY);
             if !was_asked && state.groups.get(group).is_some_and(is_stale) {
                 change.asked = Some(now);
                 due.push(group.clone());
@@ -71,7 +72,6 @@ fn changed(before: &ClusterSpec, after: &ClusterSpec) -> Vec<GroupName> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "what fails here fails the test")]
 mod tests {
     use super::*;
     use model::stored::FailureRecord;
@@ -107,9 +107,9 @@ mod tests {
         corrections.note(&state(3, 2, 999_000), now, wall);
         assert_eq!(corrections.due(&state(3, 2, 999_000), now), ["web".parse().unwrap()]);
         assert!(corrections.due(&state(3, 2, 999_000), now).is_empty(), "it is asked for once");
-        let later = now.plus(AGAIN);
+        let later = now.plus(RETRY_DELAY);
         assert!(corrections.due(&state(3, 2, 1_000_001), later).is_empty(), "it fails as it is now");
         assert_eq!(corrections.due(&state(3, 2, 999_000), later), ["web".parse().unwrap()]);
-        assert!(corrections.due(&state(3, 2, 999_000), now.plus(NOTED_FOR)).is_empty());
+        assert!(corrections.due(&state(3, 2, 999_000), now.plus(CHANGE_RETENTION)).is_empty());
     }
 }

@@ -1,0 +1,261 @@
+//! The leader's loop as a state machine: when to plan, and which steps of the plan to dispatch.
+//!
+//! The daemon and the simulation drive the same code. They supply [`view::Inputs`], send the dispatched requests, and
+//! return the results with [`Leader::step_finished`].
+//!
+//! * [`view`]: builds the planner's input.
+//! * [`grants`]: grants leases, and computes when the groups of a lost node may be taken over.
+//! * [`reachability`]: finds nodes that send heartbeats but cannot be used.
+//! * `corrections`: clears the failures of groups whose configuration has changed.
+
+mod corrections;
+pub mod grants;
+pub mod reachability;
+pub mod view;
+
+use crate::executor::Situation;
+use crate::{Clock, Dispatch, Executor, Key, Report, Reports, Sequel};
+use corrections::Corrections;
+use model::stored::ClusterState;
+use model::{GroupName, Incarnation, Moment, NodeId, Revision};
+use planner::{Plan, Standing, Step, Takeover, View};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use view::Inputs;
+
+/// The longest time between two polls. Not every change of the inputs wakes the loop.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a node may take to accept an order. It may have to wait for the database first.
+pub const ORDER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Both clocks are slewed alike. If they diverge by more than this, the wall clock was set.
+const CLOCK_STEP_TOLERANCE_MS: u64 = 100;
+
+/// The most frequent cause of a plan.
+const CAUSE_REPORT: &str = "a node said what runs on it";
+
+/// The latest reports of all nodes, with a counter of their changes.
+#[derive(Debug, Clone, Default)]
+pub struct Inbox {
+    /// The reports.
+    pub reports: Reports,
+    /// Increases with every change. Increasing it forces a new plan.
+    pub version: u64,
+}
+
+impl Inbox {
+    /// Stores a report, and returns the answer for its sender.
+    pub fn receive(&mut self, report: Report) -> Sequel {
+        let node = report.node;
+        let latest = |reports: &Reports| reports.latest(node).map(|known| (known.incarnation, known.number));
+        let before = latest(&self.reports);
+        let sequel = self.reports.take(report);
+        self.version += u64::from(latest(&self.reports) != before);
+        sequel
+    }
+}
+
+/// The result of a dispatched step.
+#[derive(Debug, Clone, Copy)]
+pub enum StepResult {
+    /// The database shows it from this revision on.
+    Done(Revision),
+    /// The node accepted the order. Its reports show the progress from this incarnation and number on.
+    Ordered(Incarnation, u64),
+    /// The node or the database refused it, or the node did not answer.
+    Refused,
+    /// It was not committed: there may be no quorum.
+    NotWritten,
+}
+
+/// The output of one poll.
+#[derive(Debug)]
+pub struct Decisions {
+    /// Groups whose failures are to be cleared. The result need not be returned: a lost request is repeated.
+    pub clear_failures: Vec<GroupName>,
+    /// The new plan, if one was made.
+    pub planned: Option<Planned>,
+}
+
+/// A plan, its input, and the steps that are due.
+#[derive(Debug)]
+pub struct Planned {
+    /// The planner's input.
+    pub view: View,
+    /// The plan.
+    pub plan: Plan,
+    /// Why it was made; `None` if the plan is not worth recording.
+    pub cause: Option<String>,
+    /// The requests to send. Each needs a call of [`Leader::step_finished`].
+    pub dispatches: Vec<(Key, Dispatch)>,
+}
+
+/// The state of the leader's loop. Every node has one.
+#[derive(Debug, Default)]
+pub struct Leader {
+    last: Option<LastPlan>,
+    executor: Executor,
+    corrections: Corrections,
+}
+
+impl Leader {
+    /// Notes changes of the configuration. Followers call it too, so that the next leader knows of them.
+    pub fn observe_database(&mut self, state: &Arc<ClusterState>, clock: Clock) {
+        self.corrections.note(state, clock.boot, clock.wall);
+    }
+
+    /// This node is not the leader, or has no quorum. Returns whether it led until now; the caller then discards its
+    /// [`Inbox`].
+    pub fn step_down(&mut self) -> bool {
+        self.executor = Executor::default();
+        self.last.take().is_some()
+    }
+
+    /// Records the result of a dispatched step.
+    pub fn step_finished(&mut self, now: Moment, key: &Key, result: StepResult) {
+        if self.last.is_none() {
+            // The step was dispatched before this node stepped down.
+            return;
+        }
+        match result {
+            StepResult::Done(revision) => self.executor.done(key, revision),
+            StepResult::Ordered(incarnation, number) => self.executor.accepted(now, key, incarnation, number),
+            StepResult::Refused | StepResult::NotWritten => self.executor.refused(now, key),
+        }
+    }
+
+    /// How long the caller may wait before the next poll, unless an input changes.
+    #[must_use]
+    pub fn poll_delay(&self, clock: Clock) -> Duration {
+        let retry = self.executor.next_moment().map(|next| next.since(clock.boot));
+        // A step that waits for the end of a lease is dispatched at that moment, not at a later poll.
+        let planned = self.last.as_ref().and_then(|last| last.next_ms?.checked_sub(clock.wall.unix_ms()));
+        let delays = retry.into_iter().chain(planned.map(Duration::from_millis));
+        delays.fold(POLL_INTERVAL, Duration::min).max(Duration::from_millis(1))
+    }
+
+    /// Plans if an input has changed or a step is due. `inbox_version` belongs to `inputs.reports`.
+    ///
+    /// Call it only while this node leads with a quorum and [`grants::Grantor::known_term`] is the current term.
+    pub fn poll(&mut self, inputs: &Inputs<'_>, inbox_version: u64) -> Decisions {
+        let clock = inputs.environment.clock();
+        let clear_failures = self.corrections.due(inputs.state, clock.boot);
+        let fingerprint = Fingerprint {
+            revision: inputs.state.revision,
+            inbox_version,
+            standings: inputs.standings(),
+            impaired: inputs.observed.impaired_nodes(),
+            occupied: inputs.occupied().len(),
+            clock,
+        };
+        let cause = match &self.last {
+            None => Some("a node began to lead".to_owned()),
+            Some(last) => last.cause_to_replan(&fingerprint, inputs.state),
+        };
+        let is_due = self.executor.next_moment().is_some_and(|next| next <= clock.boot);
+        let planned = (cause.is_some() || is_due).then(|| self.plan(inputs, fingerprint, cause));
+        Decisions { clear_failures, planned }
+    }
+
+    fn plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
+        let view = inputs.view();
+        let plan = planner::plan(&inputs.environment.planned_spec(&inputs.state.spec), &view);
+        let may_take = |group: &GroupName, owner: NodeId| inputs.takeover(group, owner) == Takeover::Now;
+        // Planning a large cluster takes time, so the clock is read again.
+        let clock = inputs.environment.clock();
+        let situation = Situation {
+            now: clock.boot,
+            wall_ms: clock.wall.unix_ms(),
+            state: inputs.state,
+            reports: inputs.reports,
+            standing: &fingerprint.standings,
+            may_take: &may_take,
+        };
+        let dispatches = self.executor.next(&situation, &plan);
+        let has_new_steps = self.last.as_ref().is_none_or(|last| last.steps != plan.steps);
+        self.last = Some(LastPlan { fingerprint, next_ms: plan.report.next_ms, steps: plan.steps.clone() });
+        let cause = cause.filter(|cause| has_new_steps || cause != CAUSE_REPORT);
+        Planned { view, plan, cause, dispatches }
+    }
+}
+
+/// A summary of the inputs that is cheap to compare.
+#[derive(Debug)]
+struct Fingerprint {
+    revision: Revision,
+    inbox_version: u64,
+    standings: BTreeMap<NodeId, Standing>,
+    impaired: Vec<NodeId>,
+    /// How many resources wait for a disk or an address that another group still has.
+    occupied: usize,
+    clock: Clock,
+}
+
+#[derive(Debug)]
+struct LastPlan {
+    fingerprint: Fingerprint,
+    next_ms: Option<u64>,
+    steps: Vec<Step>,
+}
+
+impl LastPlan {
+    /// Why this plan is out of date; `None` if it is not.
+    fn cause_to_replan(&self, current: &Fingerprint, state: &ClusterState) -> Option<String> {
+        let last = &self.fingerprint;
+        let changed = current.standings.iter().filter(|(id, now)| last.standings.get(*id) != Some(*now));
+        let mut causes: Vec<String> = changed
+            .filter_map(|(id, standing)| {
+                Some(format!("{} is {}", state.nodes.get(id)?.name, standing.as_str()))
+            })
+            .collect();
+        if current.impaired != last.impaired {
+            causes.push("the reachability of a node changed".to_owned());
+        }
+        if current.revision != last.revision {
+            causes.push(format!("the cluster database is at revision {}", current.revision.0));
+        }
+        if current.occupied < last.occupied {
+            causes.push("a disk or an address is free".to_owned());
+        }
+        if current.inbox_version != last.inbox_version {
+            causes.push(CAUSE_REPORT.to_owned());
+        }
+        let moments = self.steps.iter().filter_map(|step| step.not_before_ms).chain(self.next_ms);
+        if moments.min().is_some_and(|next_ms| current.clock.wall.unix_ms() >= next_ms) {
+            causes.push("a moment came that the plan before waited for".to_owned());
+        }
+        if wall_clock_was_set(last.clock, current.clock) {
+            causes.push("the wall clock was set".to_owned());
+        }
+        (!causes.is_empty()).then(|| causes.join("; "))
+    }
+}
+
+/// Plans state their waits in wall-clock time. After a step of that clock, the wait for a lease might take a day.
+fn wall_clock_was_set(earlier: Clock, now: Clock) -> bool {
+    let elapsed_ms = u64::try_from(now.boot.since(earlier.boot).as_millis()).unwrap_or(u64::MAX);
+    now.wall.unix_ms().abs_diff(elapsed_ms.saturating_add(earlier.wall.unix_ms())) > CLOCK_STEP_TOLERANCE_MS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::Timestamp;
+
+    #[test]
+    fn a_wall_clock_that_was_set_is_noticed_and_one_that_goes_on_is_not() {
+        let at = |boot_ms, wall_ms| Clock {
+            boot: Moment::from_ms(boot_ms),
+            wall: Timestamp::from_unix_ms(wall_ms),
+        };
+        let day_ms = 86_400_000;
+        let was_set = |boot_ms, wall_ms| wall_clock_was_set(at(5_000, day_ms), at(boot_ms, wall_ms));
+        assert!(!was_set(6_000, day_ms + 1_000));
+        assert!(!was_set(6_000, day_ms + 1_090), "two readings one after the other");
+        assert!(was_set(6_000, 1_000), "a day back");
+        assert!(was_set(6_000, 2 * day_ms), "a day ahead");
+        assert!(!was_set(3_605_000, day_ms + 3_600_000), "an hour without a plan");
+    }
+}

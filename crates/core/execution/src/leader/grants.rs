@@ -1,0 +1,132 @@
+//! Lease grants across the terms of a node, and the takeover times that follow from them.
+//!
+//! The rules are those of [`lease::Authority`]. This module creates one for each term that the node leads, feeds it the
+//! ownerships from the database, and translates its answers for the planner.
+
+use crate::Clock;
+use lease::authority::Applied;
+use lease::{Authority, Clocks, Mark, Ownership, Stage, Takeover, TakeoverObstacle, Voter, Wait};
+use membership::timers::Timers;
+use model::stored::{ClusterState, CopyStage, LeaseGrant, LeaseRequest};
+use model::{GroupName, Moment, NodeId, Revision};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A copy of a group. Each copy of a clone has its own owner and its own wait.
+type CopyKey = (GroupName, NodeId);
+
+/// The leader's side of leases.
+#[derive(Debug, Default)]
+pub struct Grantor(Option<Term>);
+
+#[derive(Debug)]
+struct Term {
+    number: u64,
+    authority: Authority<CopyKey>,
+    /// The entry term and revision last passed to the authority. Passing a thousand groups again would be slow.
+    applied: Option<(u64, Revision)>,
+}
+
+impl Grantor {
+    /// Node `me` leads `term`, whose voters are `electorates`. `now` is read after the election was won.
+    pub fn lead(
+        &mut self,
+        now: Moment,
+        me: NodeId,
+        term: u64,
+        electorates: Vec<BTreeSet<NodeId>>,
+        voter: &mut Voter,
+    ) {
+        if self.term() != Some(term) {
+            let authority = Authority::new(now, me, term, electorates, voter);
+            self.0 = Some(Term { number: term, authority, applied: None });
+        }
+    }
+
+    /// This node does not lead.
+    pub fn step_down(&mut self) {
+        self.0 = None;
+    }
+
+    /// The term that this node leads.
+    #[must_use]
+    pub fn term(&self) -> Option<u64> {
+        self.0.as_ref().map(|term| term.number)
+    }
+
+    /// The term that this node leads, once it has applied an entry of that term and so knows all owners.
+    #[must_use]
+    pub fn known_term(&self) -> Option<u64> {
+        self.0.as_ref().filter(|term| term.authority.is_known()).map(|term| term.number)
+    }
+
+    /// A voter states, in its answer to the leader of `term`, that it last answered an older leader `age` ago.
+    pub fn record_evidence(&mut self, now: Moment, term: u64, voter: NodeId, age: Duration) {
+        if let Some(current) = self.0.as_mut().filter(|current| current.number == term) {
+            current.authority.evidence(now, voter, age);
+        }
+    }
+
+    /// Passes on the database as applied on this node. `entry_term` is the term of its latest entry.
+    pub fn apply_database(&mut self, state: &ClusterState, entry_term: u64) {
+        let Some(term) = &mut self.0 else { return };
+        let latest = (entry_term, state.revision);
+        if term.applied.replace(latest) != Some(latest) {
+            let lease = Timers::for_profile(state.spec.profile).lease;
+            let groups = &ownerships(state).collect();
+            term.authority.applied(Applied { entry_term, as_of: state.owned_as_of, lease, groups });
+        }
+    }
+
+    /// Queues a request. `now` and `mark` are read after it arrived. Returns false if this node does not lead.
+    pub fn queue_request(&mut self, now: Moment, mark: Mark, request: LeaseRequest) -> bool {
+        self.0.as_mut().map(|term| term.authority.requested(now, mark, request)).is_some()
+    }
+
+    /// Grants the requests that arrived before `quorum`, the start of a round that a majority has answered.
+    pub fn grant(&mut self, now: Moment, quorum: Mark, voter: &mut Voter) -> Vec<LeaseGrant> {
+        self.0.as_mut().map(|term| term.authority.grants(now, quorum, voter)).unwrap_or_default()
+    }
+
+    /// When another node may take over a copy whose bound is `wait`. The clock of one of `peers` must confirm that the
+    /// wait is over.
+    #[must_use]
+    pub fn takeover(
+        &self,
+        clock: Clock,
+        (group, owner): (&GroupName, NodeId),
+        wait: Wait,
+        clocks: &Clocks,
+        peers: &[NodeId],
+    ) -> planner::Takeover {
+        let Some(term) = &self.0 else {
+            return planner::Takeover::Never(TakeoverObstacle::NotYetKnown.to_string());
+        };
+        let after = |span: Duration| {
+            let ms = u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+            planner::Takeover::At(clock.wall.unix_ms().saturating_add(ms))
+        };
+        match (term.authority.takeover(clock.boot, &(group.clone(), owner), wait, clocks, peers), wait) {
+            (Takeover::Now, _) => planner::Takeover::Now,
+            (Takeover::At(at), _) => after(at.since(clock.boot)),
+            // The copy is about to be revoked, and the wait is at most this long from then.
+            (Takeover::Never(TakeoverObstacle::StillHeld(_)), Wait::For(span)) => after(span),
+            (Takeover::Never(TakeoverObstacle::StillHeld(_)), Wait::Never(lack)) => {
+                planner::Takeover::Never(lack.to_string())
+            }
+            (Takeover::Never(why), _) => planner::Takeover::Never(why.to_string()),
+        }
+    }
+}
+
+fn ownerships(state: &ClusterState) -> impl Iterator<Item = (CopyKey, Ownership)> + '_ {
+    state.groups.iter().flat_map(|(group, record)| {
+        record.copies.iter().map(|(node, copy)| {
+            let stage = match copy.stage {
+                CopyStage::Held => Stage::Held,
+                CopyStage::Revoked => Stage::Revoked,
+            };
+            ((group.clone(), *node), Ownership { owner: *node, generation: copy.generation, stage })
+        })
+    })
+}

@@ -1,0 +1,280 @@
+//! Finds nodes whose heartbeats arrive although the leader cannot work with them (docs/design/reachability.md).
+//!
+//! Heartbeats are UDP datagrams, and prove one direction of one protocol. A usable node also answers the leader's requests,
+//! sends lease requests and reports, and applies the database. The verdicts affect availability only: a takeover from an
+//! unreachable node waits for the same bound as any other.
+//!
+//! Timeouts count *observed* time, which does not advance while the leader is stalled or has no quorum.
+
+mod peer;
+
+use membership::timers::Timers;
+use model::stored::{ClusterState, CopyStage};
+use model::{Moment, NodeId, Revision};
+use peer::Peer;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The least contact timeout of any profile. It covers a restart of the daemon and several TCP retransmissions.
+const CONTACT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+
+/// The least time between two attempts to hand over the leadership, in case the next leader has the same fault.
+const HAND_OVER_BACKOFF: Duration = Duration::from_secs(30);
+
+/// How long a node may be without contact in one direction. Also the timeout of a probe.
+#[must_use]
+pub fn contact_timeout(timers: &Timers) -> Duration {
+    (timers.lease * 2).max(CONTACT_TIMEOUT_MIN)
+}
+
+/// Why a node that sends heartbeats cannot be used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// No request passes in either direction.
+    NoContact,
+    /// It does not answer the leader's requests, while its own arrive.
+    NoAnswers,
+    /// It answers, but its lease requests or reports do not arrive.
+    NoRequests,
+    /// Requests pass, but it does not apply the database.
+    Lagging,
+}
+
+impl Fault {
+    /// What fails, and in which direction.
+    #[must_use]
+    pub fn describe(self, leader: &str, node: &str) -> String {
+        match self {
+            Self::NoContact => format!(
+                "traffic from {leader} to {node} is lost, or all TCP between them: heartbeats from {node} arrive, but \
+                 no answers or requests"
+            ),
+            Self::NoAnswers => format!(
+                "TCP connections from {leader} to {node} fail, so it cannot replicate the database or receive orders"
+            ),
+            Self::NoRequests => format!(
+                "TCP connections from {node} to {leader} fail, so it cannot renew its lease or send reports"
+            ),
+            Self::Lagging => {
+                format!("{node} does not apply the database changes from {leader}; its disk may be stalled")
+            }
+        }
+    }
+}
+
+/// The leader's verdict on a node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Reach {
+    /// No fault is known.
+    #[default]
+    Reachable,
+    /// It owns nothing, and has not answered since it returned or since the election. It gets no groups yet.
+    Unconfirmed,
+    /// It has a fault, but its groups run under a valid lease. It keeps them and gets no others.
+    Impaired(Fault),
+    /// It has a fault and counts as down: it gets no lease, and its ownerships are revoked.
+    Lost(Fault),
+}
+
+impl Reach {
+    /// Whether the planner treats the node as down.
+    #[must_use]
+    pub fn counts_as_down(self) -> bool {
+        matches!(self, Self::Unconfirmed | Self::Lost(_))
+    }
+
+    /// The fault that needs an alarm.
+    #[must_use]
+    pub fn fault(self) -> Option<Fault> {
+        match self {
+            Self::Reachable | Self::Unconfirmed => None,
+            Self::Impaired(fault) | Self::Lost(fault) => Some(fault),
+        }
+    }
+}
+
+/// A node's answer to a probe: the members with which it has no contact. Sent between versions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BrokenLinks {
+    /// Members whose heartbeats it does not receive.
+    pub no_heartbeats: BTreeSet<NodeId>,
+    /// Members that do not answer its requests.
+    pub no_answers: BTreeSet<NodeId>,
+}
+
+/// A broken link of a node to a member that is up from the leader's point of view.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LinkFault {
+    /// The node receives no heartbeats from this member.
+    NoHeartbeatsFrom(NodeId),
+    /// This member does not answer the node's requests.
+    NoAnswersFrom(NodeId),
+}
+
+/// What the leader observes at a heartbeat.
+#[derive(Debug, Clone, Copy)]
+pub struct Tick<'a> {
+    /// The time.
+    pub now: Moment,
+    /// The leader.
+    pub me: NodeId,
+    /// Its term.
+    pub term: u64,
+    /// Whether a majority has acknowledged its recent Raft messages.
+    pub has_raft_quorum: bool,
+    /// The timers in force.
+    pub timers: &'a Timers,
+    /// The database.
+    pub state: &'a ClusterState,
+    /// The current voters.
+    pub voters: &'a BTreeSet<NodeId>,
+    /// The other members that are up according to their heartbeats.
+    pub heard: &'a BTreeSet<NodeId>,
+    /// For each follower, the age of the latest Raft request that it answered.
+    pub answer_ages: &'a BTreeMap<NodeId, Duration>,
+}
+
+/// An output of [`Reachability::tick`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Send a probe, and pass its answer to [`Reachability::probe_answered`].
+    Probe(NodeId),
+    /// The fault is on the leader's side. Transfer the leadership to this node.
+    HandOver(NodeId),
+    /// A verdict has changed. Poll the leader's loop.
+    Replan,
+    /// A node has a new fault.
+    FaultRaised(NodeId, Fault),
+    /// A node's fault is gone.
+    FaultCleared(NodeId),
+    /// A node has a new broken link.
+    LinkFaultRaised(NodeId, LinkFault),
+}
+
+/// The leader's record of its contact with every other node.
+#[derive(Debug, Default)]
+pub struct Reachability {
+    term: Option<u64>,
+    last_tick: Option<Moment>,
+    /// The observed time.
+    now: Moment,
+    next_hand_over: Moment,
+    peers: BTreeMap<NodeId, Peer>,
+}
+
+impl Reachability {
+    /// This node does not lead, and has no verdicts.
+    pub fn step_down(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Updates the verdicts. Called with every heartbeat while this node leads.
+    pub fn tick(&mut self, tick: &Tick<'_>) -> Vec<Action> {
+        if self.term != Some(tick.term) {
+            *self = Self { term: Some(tick.term), ..Self::default() };
+        }
+        let elapsed = self.last_tick.replace(tick.now).map_or(Duration::ZERO, |last| tick.now.since(last));
+        if tick.has_raft_quorum {
+            self.now = self.now.plus(elapsed.min(tick.timers.heartbeat * 2));
+        }
+        let now = self.now;
+        let is_watched =
+            |id: NodeId| id != tick.me && tick.state.nodes.get(&id).is_some_and(|node| node.confirmed);
+        self.peers.retain(|id, _| is_watched(*id));
+        for id in tick.state.nodes.keys().filter(|id| is_watched(**id)) {
+            self.peers.entry(*id).or_insert_with(|| Peer::new(now)).observe(now, *id, tick);
+        }
+        let mut actions = Vec::new();
+        if let Some(successor) = self.successor(tick) {
+            self.next_hand_over = now.plus(HAND_OVER_BACKOFF);
+            // Nothing is revoked during the transfer. If it fails, the timeouts run again.
+            self.peers.values_mut().for_each(|peer| peer.restart_request_timeouts(now));
+            actions.push(Action::HandOver(successor));
+        }
+        let copies = tick.state.groups.values().flat_map(|record| &record.copies);
+        let owners: BTreeSet<NodeId> =
+            copies.filter(|(_, copy)| copy.stage == CopyStage::Held).map(|(id, _)| *id).collect();
+        for (id, peer) in &mut self.peers {
+            peer.evaluate(now, *id, owners.contains(id), tick, &mut actions);
+        }
+        self.evaluate_links(tick, &mut actions);
+        actions
+    }
+
+    /// A lease request has arrived. Returns whether it may be granted.
+    pub fn admit_lease_request(&mut self, node: NodeId) -> bool {
+        let Some(peer) = self.peers.get_mut(&node) else { return true };
+        peer.lease_requested(self.now);
+        !matches!(peer.reach(), Reach::Lost(_))
+    }
+
+    /// A report has arrived from a node that has applied `revision`.
+    pub fn report_received(&mut self, node: NodeId, revision: Revision) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.report_received(self.now, revision);
+        }
+    }
+
+    /// An order is being sent to a node.
+    pub fn order_sent(&mut self, node: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.order_sent();
+        }
+    }
+
+    /// A node has answered a probe.
+    pub fn probe_answered(&mut self, node: NodeId, links: &BrokenLinks) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.probe_answered(self.now, links);
+        }
+    }
+
+    /// The verdicts other than [`Reach::Reachable`].
+    #[must_use]
+    pub fn verdicts(&self) -> BTreeMap<NodeId, Reach> {
+        let verdicts = self.peers.iter().map(|(id, peer)| (*id, peer.reach()));
+        verdicts.filter(|(_, reach)| *reach != Reach::Reachable).collect()
+    }
+
+    /// The broken links that need an alarm, each with the node that reports it.
+    #[must_use]
+    pub fn link_faults(&self) -> Vec<(NodeId, LinkFault)> {
+        self.peers.iter().flat_map(|(id, peer)| peer.link_faults().map(|fault| (*id, fault))).collect()
+    }
+
+    fn evaluate_links(&mut self, tick: &Tick<'_>, actions: &mut Vec<Action>) {
+        let faulty = self.verdicts();
+        // A member that is down or unreachable has an alarm of its own.
+        let is_up = |id: NodeId| id == tick.me || tick.heard.contains(&id) && !faulty.contains_key(&id);
+        for (id, peer) in &mut self.peers {
+            let raised = peer.evaluate_links(self.now, |other| is_up(*id) && is_up(other));
+            actions.extend(raised.into_iter().map(|fault| Action::LinkFaultRaised(*id, fault)));
+        }
+    }
+
+    /// The node that should lead instead, if this one receives no heartbeats or no requests from most voters.
+    ///
+    /// Of two nodes either could be at fault, and the leader can run everything itself, so it stays.
+    fn successor(&self, tick: &Tick<'_>) -> Option<NodeId> {
+        if self.now < self.next_hand_over || !tick.has_raft_quorum || self.peers.len() < 2 {
+            return None;
+        }
+        let (now, timeout) = (self.now, contact_timeout(tick.timers));
+        let is_majority = |count: usize| count * 2 > tick.voters.len();
+        let answering = || {
+            let voters = self.peers.iter().filter(|(id, _)| tick.voters.contains(id));
+            voters.filter(|(id, _)| tick.answer_ages.get(id).is_some_and(|age| *age < tick.timers.lease))
+        };
+        if !is_majority(1 + tick.voters.intersection(tick.heard).count()) {
+            return answering().find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);
+        }
+        let expired = || answering().filter(|(_, peer)| peer.lease_request_age(now) > tick.timers.lease);
+        let overdue = expired().find(|(_, peer)| peer.lease_request_age(now) > timeout);
+        overdue.filter(|_| is_majority(expired().count())).map(|(id, _)| *id)
+    }
+}
+
+#[cfg(test)]
+mod tests;

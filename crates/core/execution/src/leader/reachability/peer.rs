@@ -1,0 +1,241 @@
+//! The evidence about one node, and the verdict that follows from it. All moments are in observed time.
+
+use super::{Action, BrokenLinks, Fault, LinkFault, Reach, Tick, contact_timeout};
+use crate::member::{REPORT_INTERVAL, REPORT_TIMEOUT};
+use crate::takeover_wait;
+use lease::Wait;
+use model::stored::ClusterState;
+use model::{Moment, NodeId, Revision};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A node that has not answered for this long is probed at this interval. Raft heartbeats time out after one heartbeat
+/// interval, which a slow link or a busy node can miss although it works. A probe has the whole contact timeout.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A node that answers is probed for its broken links at this interval.
+const LINK_PROBE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How long a broken link must be reported before it raises an alarm. A node tests its connections every 5 s, so its
+/// answer can be that much out of date after a peer has restarted.
+const LINK_ALARM_DELAY: Duration = Duration::from_secs(12);
+
+/// How long a fault must be absent before the node is used again.
+const RECOVERY_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    reach: Reach,
+    /// Since when its heartbeats have been missing.
+    silent_since: Option<Moment>,
+    /// From when it counts as [`Reach::Unconfirmed`]; `None` once it has answered.
+    confirm_by: Option<Moment>,
+    answered: Moment,
+    probed: Moment,
+    lease_requested: Moment,
+    reported: Moment,
+    /// An order was sent after its last answer.
+    has_pending_order: bool,
+    /// Its lag behind any change of the database.
+    database_lag: Lag,
+    /// Its lag behind a change of ownership. Grants do not extend its lease until it has applied that change.
+    ownership_lag: Lag,
+    /// The latest fault, and when it was last present.
+    fault: Option<(Fault, Moment)>,
+    links: BTreeMap<LinkFault, LinkState>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LinkState {
+    since: Moment,
+    is_raised: bool,
+}
+
+/// How long a node has lacked a revision. Only a report that lacks it is evidence, not the absence of reports.
+#[derive(Debug, Default)]
+struct Lag {
+    /// A revision, and since when the leader has had it.
+    awaited: Option<(Revision, Moment)>,
+    duration: Duration,
+}
+
+impl Lag {
+    fn await_revision(&mut self, now: Moment, revision: Revision) {
+        self.awaited.get_or_insert((revision, now));
+    }
+
+    fn report_received(&mut self, now: Moment, applied: Revision) {
+        self.awaited.take_if(|(awaited, _)| *awaited <= applied);
+        self.duration = self.awaited.map_or(Duration::ZERO, |(_, since)| now.since(since));
+    }
+}
+
+impl Peer {
+    /// A node gets the benefit of the doubt until one probe could have been answered, so an election delays no takeover.
+    pub(super) fn new(now: Moment) -> Self {
+        Self {
+            confirm_by: Some(now.plus(PROBE_INTERVAL * 3 / 2)),
+            answered: now,
+            probed: now,
+            lease_requested: now,
+            reported: now,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn reach(&self) -> Reach {
+        self.reach
+    }
+
+    pub(super) fn silent_for(&self, now: Moment) -> Duration {
+        self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    pub(super) fn lease_request_age(&self, now: Moment) -> Duration {
+        now.since(self.lease_requested)
+    }
+
+    pub(super) fn link_faults(&self) -> impl Iterator<Item = LinkFault> + '_ {
+        self.links.iter().filter(|(_, link)| link.is_raised).map(|(fault, _)| *fault)
+    }
+
+    pub(super) fn lease_requested(&mut self, now: Moment) {
+        self.lease_requested = now;
+    }
+
+    pub(super) fn restart_request_timeouts(&mut self, now: Moment) {
+        (self.lease_requested, self.reported) = (now, now);
+    }
+
+    pub(super) fn report_received(&mut self, now: Moment, applied: Revision) {
+        self.reported = now;
+        self.database_lag.report_received(now, applied);
+        self.ownership_lag.report_received(now, applied);
+    }
+
+    pub(super) fn order_sent(&mut self) {
+        self.has_pending_order = true;
+    }
+
+    pub(super) fn probe_answered(&mut self, now: Moment, links: &BrokenLinks) {
+        self.record_answer(now);
+        let silent = links.no_heartbeats.iter().copied().map(LinkFault::NoHeartbeatsFrom);
+        let faults = silent.chain(links.no_answers.iter().copied().map(LinkFault::NoAnswersFrom));
+        let new = LinkState { since: now, is_raised: false };
+        self.links = faults.map(|fault| (fault, self.links.get(&fault).copied().unwrap_or(new))).collect();
+    }
+
+    fn record_answer(&mut self, at: Moment) {
+        self.answered = self.answered.max(at);
+        self.confirm_by = None;
+        self.has_pending_order = false;
+    }
+
+    /// Takes in the heartbeats, the Raft answers and the database as of this tick.
+    pub(super) fn observe(&mut self, now: Moment, id: NodeId, tick: &Tick<'_>) {
+        if tick.heard.contains(&id) {
+            self.silent_since = None;
+        } else {
+            // The node is down. When it returns, its timeouts start again, and it must answer before it is used.
+            let silent_since = self.silent_since.or(Some(now));
+            *self = Self { reach: self.reach, silent_since, confirm_by: Some(now), ..Self::new(now) };
+        }
+        if let Some(age) =
+            tick.answer_ages.get(&id).filter(|age| **age < PROBE_INTERVAL + tick.timers.heartbeat)
+        {
+            self.record_answer(Moment(now.0.saturating_sub(*age)));
+        }
+        self.database_lag.await_revision(now, tick.state.revision);
+        self.ownership_lag.await_revision(now, tick.state.owned_as_of);
+    }
+
+    /// Updates the verdict, and adds the actions that follow.
+    pub(super) fn evaluate(
+        &mut self,
+        now: Moment,
+        id: NodeId,
+        owns_groups: bool,
+        tick: &Tick<'_>,
+        actions: &mut Vec<Action>,
+    ) {
+        let timeout = contact_timeout(tick.timers);
+        self.fault.take_if(|(_, seen)| now.since(*seen) >= RECOVERY_DELAY);
+        let current = self.current_fault(now, timeout, tick.timers.lease);
+        self.fault = current.map(|fault| (fault, now)).or(self.fault);
+        let has_lease =
+            self.lease_request_age(now) <= tick.timers.lease && self.ownership_lag.duration <= timeout;
+        let misses_order =
+            self.has_pending_order && now.since(self.answered) > timeout && is_replaceable(tick.state, id);
+        let reach = match self.fault {
+            Some((fault, _)) if owns_groups && has_lease && !misses_order => Reach::Impaired(fault),
+            Some((fault, _)) => Reach::Lost(fault),
+            None if !owns_groups && self.confirm_by.is_some_and(|by| by <= now) => Reach::Unconfirmed,
+            None => Reach::Reachable,
+        };
+        let before = std::mem::replace(&mut self.reach, reach);
+        if before != reach {
+            actions.push(Action::Replan);
+        }
+        match (before.fault(), reach.fault()) {
+            (before, Some(fault)) if before != Some(fault) => actions.push(Action::FaultRaised(id, fault)),
+            (Some(_), None) if self.silent_since.is_none() => actions.push(Action::FaultCleared(id)),
+            _ => {}
+        }
+        let is_answering = now.since(self.answered) < PROBE_INTERVAL + tick.timers.heartbeat;
+        let interval =
+            if is_answering && self.confirm_by.is_none() { LINK_PROBE_INTERVAL } else { PROBE_INTERVAL };
+        if now.since(self.probed) >= interval {
+            self.probed = now;
+            actions.push(Action::Probe(id));
+        }
+    }
+
+    fn current_fault(&self, now: Moment, timeout: Duration, lease: Duration) -> Option<Fault> {
+        // Reports are less frequent than lease requests, and one of them may time out.
+        let report_timeout = timeout + REPORT_INTERVAL + REPORT_TIMEOUT;
+        let (answer_age, request_age) = (now.since(self.answered), self.lease_request_age(now));
+        let lacks_answers = answer_age > timeout;
+        let lacks_requests = request_age > timeout || now.since(self.reported) > report_timeout;
+        // The two directions do not time out at the same tick, so the second one counts after one lease.
+        if lacks_answers && request_age > lease
+            || lacks_requests && answer_age > lease.max(PROBE_INTERVAL * 3)
+        {
+            Some(Fault::NoContact)
+        } else if lacks_answers {
+            Some(Fault::NoAnswers)
+        } else if lacks_requests {
+            Some(Fault::NoRequests)
+        } else {
+            let lags = self.ownership_lag.duration > timeout || self.database_lag.duration > report_timeout;
+            lags.then_some(Fault::Lagging)
+        }
+    }
+
+    /// Returns the broken links that have now lasted long enough. `is_relevant` is asked about the other end of each.
+    pub(super) fn evaluate_links(
+        &mut self,
+        now: Moment,
+        is_relevant: impl Fn(NodeId) -> bool,
+    ) -> Vec<LinkFault> {
+        let mut raised = Vec::new();
+        self.links.retain(|fault, link| {
+            let (LinkFault::NoHeartbeatsFrom(other) | LinkFault::NoAnswersFrom(other)) = *fault;
+            if !is_relevant(other) {
+                return false;
+            }
+            if now.since(link.since) >= LINK_ALARM_DELAY && !std::mem::replace(&mut link.is_raised, true) {
+                raised.push(*fault);
+            }
+            true
+        });
+        raised
+    }
+}
+
+/// Whether all groups of a node can be taken over without a fence or a confirmation. If not, revoking them would stop
+/// services that nothing starts again.
+fn is_replaceable(state: &ClusterState, node: NodeId) -> bool {
+    let mut copies =
+        state.groups.iter().filter_map(|(group, record)| Some((group, record.copies.get(&node)?)));
+    copies.all(|(group, copy)| matches!(takeover_wait::wait(state, group, node, copy), Wait::For(_)))
+}

@@ -1,0 +1,251 @@
+//! Tests of the verdicts: three nodes, of which n1 leads and n2 owns a group.
+
+use super::*;
+use model::desired::{Exclusive, Profile};
+use model::stored::NeedRecord;
+
+const OWNER: NodeId = NodeId(2);
+const STANDBY: NodeId = NodeId(3);
+
+/// What reaches the leader from one node.
+#[derive(Clone, Copy)]
+struct Link {
+    heartbeats: bool,
+    raft_answers: bool,
+    probe_answers: bool,
+    requests: bool,
+    applies: bool,
+}
+
+const HEALTHY: Link =
+    Link { heartbeats: true, raft_answers: true, probe_answers: true, requests: true, applies: true };
+const INBOUND_BLOCKED: Link = Link { raft_answers: false, probe_answers: false, applies: false, ..HEALTHY };
+const DEAF: Link = Link { requests: false, ..INBOUND_BLOCKED };
+const DEAD: Link = Link { heartbeats: false, ..DEAF };
+
+struct Cluster {
+    reachability: Reachability,
+    state: ClusterState,
+    timers: Timers,
+    now: Moment,
+    term: u64,
+    has_raft_quorum: bool,
+    links: BTreeMap<NodeId, Link>,
+    applied: BTreeMap<NodeId, Revision>,
+    broken: BrokenLinks,
+    /// The actions other than probes and replanning.
+    log: Vec<Action>,
+}
+
+impl Cluster {
+    fn new(profile: Profile) -> Self {
+        let mut state = crate::executor::tests::state(CopyStage::Held);
+        state.nodes.insert(STANDBY, state.nodes[&OWNER].clone());
+        for record in state.groups.values_mut() {
+            record.copies = record.copies.values().map(|copy| (OWNER, copy.clone())).collect();
+        }
+        let mut cluster = Self {
+            reachability: Reachability::default(),
+            state,
+            timers: Timers::for_profile(profile),
+            now: Moment::default(),
+            term: 1,
+            has_raft_quorum: true,
+            links: [(OWNER, HEALTHY), (STANDBY, HEALTHY)].into(),
+            applied: BTreeMap::new(),
+            broken: BrokenLinks::default(),
+            log: Vec::new(),
+        };
+        cluster.run(5_000);
+        cluster
+    }
+
+    fn with(node: NodeId, link: Link) -> Self {
+        let mut cluster = Self::new(Profile::Default);
+        cluster.links.insert(node, link);
+        cluster
+    }
+
+    fn run(&mut self, ms: u64) {
+        let end = self.now.plus(Duration::from_millis(ms));
+        while self.now < end {
+            self.now = self.now.plus(self.timers.heartbeat);
+            self.heartbeat();
+        }
+    }
+
+    fn heartbeat(&mut self) {
+        let with =
+            |has: fn(&Link) -> bool| self.links.iter().filter(move |(_, link)| has(link)).map(|(id, _)| *id);
+        let actions = self.reachability.tick(&Tick {
+            now: self.now,
+            me: NodeId(1),
+            term: self.term,
+            has_raft_quorum: self.has_raft_quorum,
+            timers: &self.timers,
+            state: &self.state,
+            voters: &self.state.nodes.keys().copied().collect(),
+            heard: &with(|link| link.heartbeats).collect(),
+            answer_ages: &with(|link| link.raft_answers).map(|id| (id, Duration::ZERO)).collect(),
+        });
+        self.applied.extend(with(|link| link.applies).map(|id| (id, self.state.revision)));
+        for id in with(|link| link.requests) {
+            self.reachability.admit_lease_request(id);
+            self.reachability.report_received(id, self.applied[&id]);
+        }
+        for action in actions {
+            match action {
+                Action::Probe(id) if self.links[&id].probe_answers => {
+                    let links = if id == STANDBY { self.broken.clone() } else { BrokenLinks::default() };
+                    self.reachability.probe_answered(id, &links);
+                }
+                Action::Probe(_) | Action::Replan => {}
+                action => self.log.push(action),
+            }
+        }
+    }
+
+    fn reach(&self, node: NodeId) -> Reach {
+        self.reachability.verdicts().get(&node).copied().unwrap_or_default()
+    }
+}
+
+#[test]
+fn an_owner_that_does_not_hear_the_leader_is_lost_gets_no_lease_and_recovers() {
+    let mut cluster = Cluster::with(OWNER, DEAF);
+    cluster.run(3_000);
+    assert_eq!(cluster.reach(OWNER), Reach::Reachable);
+    cluster.run(100);
+    assert_eq!(cluster.reach(OWNER), Reach::Lost(Fault::NoContact));
+    assert!(!cluster.reachability.admit_lease_request(OWNER));
+    cluster.links.insert(OWNER, HEALTHY);
+    cluster.run(1_200);
+    assert!(cluster.reachability.admit_lease_request(OWNER));
+    assert_eq!(cluster.log.first(), Some(&Action::FaultRaised(OWNER, Fault::NoContact)));
+    assert_eq!(cluster.log.last(), Some(&Action::FaultCleared(OWNER)));
+}
+
+#[test]
+fn each_direction_is_named_within_30_s_in_every_profile() {
+    let outbound_blocked = Link { requests: false, ..HEALTHY };
+    let cases = [
+        (DEAF, Fault::NoContact),
+        (INBOUND_BLOCKED, Fault::NoAnswers),
+        (outbound_blocked, Fault::NoRequests),
+    ];
+    for profile in Profile::ALL {
+        for (link, fault) in cases {
+            let mut cluster = Cluster::new(profile);
+            cluster.links.insert(STANDBY, link);
+            cluster.run(30_000);
+            assert_eq!(cluster.log, [Action::FaultRaised(STANDBY, fault)], "{profile}");
+            assert_eq!(cluster.reach(STANDBY), Reach::Lost(fault), "{profile}");
+        }
+    }
+}
+
+#[test]
+fn an_owner_with_a_valid_lease_keeps_its_groups_until_it_misses_an_order() {
+    let mut cluster = Cluster::with(OWNER, INBOUND_BLOCKED);
+    cluster.run(60_000);
+    assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::NoAnswers));
+    assert!(cluster.reachability.admit_lease_request(OWNER));
+    cluster.reachability.order_sent(OWNER);
+    cluster.run(100);
+    assert_eq!(cluster.reach(OWNER), Reach::Lost(Fault::NoAnswers));
+}
+
+#[test]
+fn an_order_does_not_cost_an_owner_groups_that_no_other_node_may_take_over() {
+    let mut cluster = Cluster::with(OWNER, INBOUND_BLOCKED);
+    for copy in cluster.state.groups.values_mut().flat_map(|record| record.copies.values_mut()) {
+        copy.needs.push(NeedRecord { resource: "d".parse().unwrap(), exclusive: Exclusive::Process });
+    }
+    cluster.reachability.order_sent(OWNER);
+    cluster.run(60_000);
+    assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::NoAnswers));
+}
+
+#[test]
+fn a_lagging_owner_is_lost_only_when_it_lacks_a_change_of_ownership() {
+    let mut cluster = Cluster::with(OWNER, Link { applies: false, ..HEALTHY });
+    cluster.state.revision = Revision(1);
+    cluster.run(7_000);
+    assert_eq!(cluster.reach(OWNER), Reach::Impaired(Fault::Lagging));
+    (cluster.state.revision, cluster.state.owned_as_of) = (Revision(2), Revision(2));
+    cluster.run(3_300);
+    assert_eq!(cluster.reach(OWNER), Reach::Lost(Fault::Lagging));
+}
+
+#[test]
+fn a_node_that_is_too_slow_for_raft_heartbeats_but_answers_probes_is_reachable() {
+    let mut cluster = Cluster::with(STANDBY, Link { raft_answers: false, ..HEALTHY });
+    cluster.term += 1;
+    for _ in 0..300 {
+        cluster.run(100);
+        assert_eq!(cluster.reach(STANDBY), Reach::Reachable);
+    }
+}
+
+#[test]
+fn a_stall_of_the_leader_and_a_loss_of_quorum_do_not_count_against_other_nodes() {
+    let mut cluster = Cluster::with(OWNER, DEAF);
+    cluster.now = cluster.now.plus(Duration::from_secs(60));
+    cluster.run(100);
+    cluster.has_raft_quorum = false;
+    cluster.run(60_000);
+    assert_eq!((cluster.reach(OWNER), cluster.log), (Reach::Reachable, vec![]));
+}
+
+#[test]
+fn a_node_that_is_down_raises_no_fault_and_must_answer_before_it_is_used_again() {
+    let mut cluster = Cluster::with(STANDBY, DEAD);
+    cluster.run(60_000);
+    cluster.links.insert(STANDBY, INBOUND_BLOCKED);
+    cluster.run(2_000);
+    assert_eq!(cluster.reach(STANDBY), Reach::Unconfirmed);
+    cluster.links.insert(STANDBY, HEALTHY);
+    cluster.run(100);
+    assert_eq!((cluster.reach(STANDBY), cluster.log), (Reach::Reachable, vec![]));
+}
+
+#[test]
+fn a_new_leader_excludes_a_blocked_standby_before_the_old_leader_s_lease_has_ended() {
+    let mut cluster = Cluster::with(STANDBY, INBOUND_BLOCKED);
+    cluster.term += 1;
+    cluster.run(100);
+    assert_eq!(cluster.reach(STANDBY), Reach::Reachable);
+    cluster.run(800);
+    assert_eq!(cluster.reach(STANDBY), Reach::Unconfirmed);
+}
+
+#[test]
+fn a_leader_that_receives_no_requests_or_no_heartbeats_hands_over() {
+    for link in [Link { requests: false, ..HEALTHY }, Link { heartbeats: false, ..HEALTHY }] {
+        let mut cluster = Cluster::with(OWNER, link);
+        cluster.links.insert(STANDBY, link);
+        cluster.run(4_000);
+        assert_eq!(cluster.log, [Action::HandOver(OWNER)]);
+        cluster.run(20_000);
+        let attempts = cluster.log.iter().filter(|action| matches!(action, Action::HandOver(_)));
+        assert_eq!(attempts.count(), 1);
+        assert_eq!(
+            cluster.reach(STANDBY),
+            if link.heartbeats { Reach::Lost(Fault::NoRequests) } else { Reach::Unconfirmed }
+        );
+    }
+}
+
+#[test]
+fn a_broken_link_between_followers_is_raised_only_if_it_lasts_and_both_are_up() {
+    let mut cluster = Cluster::new(Profile::Default);
+    cluster.broken.no_answers.insert(OWNER);
+    cluster.run(10_000);
+    assert_eq!(cluster.log, []);
+    cluster.run(6_000);
+    assert_eq!(cluster.log, [Action::LinkFaultRaised(STANDBY, LinkFault::NoAnswersFrom(OWNER))]);
+    assert_eq!(cluster.reachability.link_faults(), [(STANDBY, LinkFault::NoAnswersFrom(OWNER))]);
+    cluster.links.insert(OWNER, DEAD);
+    cluster.run(30_000);
+    assert_eq!((cluster.reachability.link_faults(), cluster.log.len()), (vec![], 1));
+}

@@ -1,0 +1,263 @@
+//! Builds the planner's [`View`] from the database, the nodes' reports and what this node observes of the members.
+
+use super::reachability::Reach;
+use crate::{Clock, Reports, occupied, overview, takeover_wait};
+use lease::Wait;
+use model::desired::ClusterSpec;
+use model::stored::{ClusterState, CopyRecord, NodeIntent, NodeRecord, ReadinessDegree};
+use model::{GroupName, NodeId, NodeName, ResourceName};
+use planner::{Degree, NodeView, NotReady, Now, Standing, Takeover, View};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+/// Attributes by node name.
+pub type NodeAttributes = BTreeMap<String, BTreeMap<String, String>>;
+
+/// A snapshot of the members as one node observes them.
+#[derive(Debug, Clone, Default)]
+pub struct Observations {
+    /// The observing node.
+    pub me: Option<NodeId>,
+    /// Whether it has a quorum.
+    pub has_quorum: bool,
+    /// The current voters.
+    pub voters: BTreeSet<NodeId>,
+    /// The other members that are up, each with the indexes of the networks on which its heartbeats arrive.
+    pub heard: BTreeMap<NodeId, BTreeSet<usize>>,
+    /// The leader's verdicts. A node without an entry is reachable.
+    pub reach: BTreeMap<NodeId, Reach>,
+}
+
+impl Observations {
+    /// Whether a member is up and can be given orders.
+    #[must_use]
+    pub fn is_available(&self, id: NodeId) -> bool {
+        let counts_as_down = self.reach.get(&id).is_some_and(|reach| reach.counts_as_down());
+        self.me == Some(id) || self.heard.contains_key(&id) && !counts_as_down
+    }
+
+    /// The standing of a member.
+    #[must_use]
+    pub fn standing(
+        &self,
+        state: &ClusterState,
+        reports: &Reports,
+        id: NodeId,
+        record: &NodeRecord,
+    ) -> Standing {
+        match record.intent {
+            _ if !record.confirmed => Standing::Joining,
+            _ if self.me == Some(id) && !self.has_quorum => Standing::Isolated,
+            _ if !self.is_available(id) => Standing::Down,
+            _ if reports.latest(id).is_some_and(|report| report.leaving) => Standing::Draining,
+            // It joined with components that differ from the baseline.
+            _ if record.readiness.maintenance => Standing::Maintenance,
+            _ if state.rollout.as_ref().is_some_and(|rollout| rollout.drains(id)) => Standing::Draining,
+            NodeIntent::Active => Standing::Up,
+            NodeIntent::Paused => Standing::Paused,
+            NodeIntent::Draining => Standing::Draining,
+        }
+    }
+
+    pub(super) fn impaired_nodes(&self) -> Vec<NodeId> {
+        self.reach
+            .iter()
+            .filter(|(_, reach)| matches!(reach, Reach::Impaired(_)))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// The addresses of a member by network number, without the networks on which only its heartbeats are missing.
+    fn networks(&self, id: NodeId, record: &NodeRecord) -> BTreeMap<String, IpAddr> {
+        let is_up = |index: usize| self.heard.get(&id).is_none_or(|networks| networks.contains(&index));
+        let endpoints = record.endpoints.iter().enumerate().filter(|(index, _)| is_up(*index));
+        endpoints.map(|(index, endpoint)| ((index + 1).to_string(), endpoint.0.ip())).collect()
+    }
+}
+
+/// Queries whose answers change while a plan is made, or are too expensive to collect for every poll. None of them has a
+/// side effect.
+pub trait Environment {
+    /// The current time.
+    fn clock(&self) -> Clock;
+
+    /// The current time in the cluster's time zone.
+    fn local_time(&self) -> Now;
+
+    /// [`super::grants::Grantor::takeover`] at the current time.
+    fn takeover_after(&self, group: &GroupName, owner: NodeId, wait: Wait) -> Takeover;
+
+    /// Whether a fence device will be asked to power off this lost node.
+    fn will_fence(&self, state: &ClusterState, node: NodeId) -> bool;
+
+    /// The attributes that resource agents have set.
+    fn agent_attributes(&self) -> NodeAttributes;
+
+    /// The configuration without the options that cannot be executed.
+    fn planned_spec<'s>(&self, spec: &'s ClusterSpec) -> Cow<'s, ClusterSpec>;
+}
+
+/// Everything that a plan is made from.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// The database. Read it after the reports, so that it is at least as new as they are.
+    pub state: &'a ClusterState,
+    /// The nodes' reports.
+    pub reports: &'a Reports,
+    /// The members.
+    pub observed: &'a Observations,
+    /// Time, leases and fence devices.
+    pub environment: &'a dyn Environment,
+}
+
+impl Inputs<'_> {
+    /// The planner's input.
+    #[must_use]
+    pub fn view(&self) -> View {
+        let Self { state, reports, observed, environment } = *self;
+        let (standings, occupied) = (self.standings(), self.occupied());
+        let mut attributes = environment.agent_attributes();
+        let nodes = state.nodes.iter().map(|(id, record)| NodeView {
+            not_ready: self
+                .unreachable_types(*id)
+                .into_iter()
+                .chain(recorded_not_ready(state, record))
+                .chain(overview::not_ready(state, reports, *id))
+                .chain(occupied.iter().cloned())
+                .collect(),
+            networks: observed.networks(*id, record),
+            attributes: stored_attributes(state, record)
+                .chain(attributes.remove(record.name.as_str()).unwrap_or_default())
+                .collect(),
+            ..NodeView::new(record.name.clone(), observed.standing(state, reports, *id, record))
+        });
+        let nodes = nodes.collect();
+        let takeover = |group: &GroupName, owner: NodeId, _: &CopyRecord| {
+            if observed.is_available(owner) {
+                return Takeover::Now;
+            }
+            match self.takeover(group, owner) {
+                Takeover::Never(why) if environment.will_fence(state, owner) => {
+                    Takeover::Never(format!("{why}; its fence device is asked to switch it off"))
+                }
+                takeover => takeover,
+            }
+        };
+        let groups = overview::groups(state, reports, &standings, takeover);
+        let (witness, only_voter) = (self.witness_networks(), self.only_voter());
+        View {
+            now: environment.local_time(),
+            nodes,
+            groups,
+            old_defaults: !state.speaks(2),
+            witness,
+            only_voter,
+            ..View::default()
+        }
+    }
+
+    /// The standing of every node.
+    #[must_use]
+    pub fn standings(&self) -> BTreeMap<NodeId, Standing> {
+        let standing = |id, record| self.observed.standing(self.state, self.reports, id, record);
+        self.state.nodes.iter().map(|(id, record)| (*id, standing(*id, record))).collect()
+    }
+
+    /// When another node may take over the copy of a group that `owner` has.
+    #[must_use]
+    pub fn takeover(&self, group: &GroupName, owner: NodeId) -> Takeover {
+        self.copy(group, owner).map_or(Takeover::Now, |copy| self.takeover_of_copy(group, owner, copy))
+    }
+
+    /// The resources that wait on every node for a disk or an address that another group still has.
+    #[must_use]
+    pub fn occupied(&self) -> Vec<NotReady> {
+        let takeover = |group: &GroupName, owner: NodeId, resource: &ResourceName| {
+            let Some(mut copy) = self.copy(group, owner).cloned() else { return Takeover::Now };
+            copy.needs.retain(|need| need.resource == *resource);
+            self.takeover_of_copy(group, owner, &copy)
+        };
+        occupied::occupied(self.state, self.reports, |id| self.observed.is_available(id), takeover)
+    }
+
+    fn copy(&self, group: &GroupName, owner: NodeId) -> Option<&CopyRecord> {
+        self.state.groups.get(group)?.copies.get(&owner)
+    }
+
+    fn takeover_of_copy(&self, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Takeover {
+        self.environment.takeover_after(group, owner, takeover_wait::wait(self.state, group, owner, copy))
+    }
+
+    /// An impaired node keeps what it runs, and can start no resource of any type.
+    fn unreachable_types(&self, id: NodeId) -> Vec<NotReady> {
+        let Some(Reach::Impaired(fault)) = self.observed.reach.get(&id) else { return Vec::new() };
+        let reason = fault.describe("the leader", "this node");
+        let resources = self.state.spec.groups.iter().flat_map(|group| &group.resources);
+        let kinds: BTreeSet<_> = resources.map(|resource| &resource.kind).collect();
+        let not_ready =
+            |kind| NotReady { kind, resource: None, reason: reason.clone(), degree: Degree::Unable };
+        kinds.into_iter().cloned().map(not_ready).collect()
+    }
+
+    fn witness_networks(&self) -> BTreeMap<String, IpAddr> {
+        let Self { state, observed, .. } = self;
+        let networks = |(id, record): (&NodeId, &NodeRecord)| match record.place {
+            None => Some(observed.networks(*id, record)),
+            // A directory, an object store or a disk is reached over the networks of this node.
+            Some(_) => observed.me.and_then(|me| Some(observed.networks(me, state.nodes.get(&me)?))),
+        };
+        state
+            .witnesses
+            .iter()
+            .filter(|(id, _)| observed.is_available(**id))
+            .filter_map(networks)
+            .flatten()
+            .collect()
+    }
+
+    /// The one of two nodes that has the only vote.
+    fn only_voter(&self) -> Option<NodeName> {
+        let voters = &self.observed.voters;
+        let voter = voters.first().filter(|_| voters.len() == 1 && self.state.nodes.len() == 2)?;
+        self.state.nodes.get(voter).map(|record| record.name.clone())
+    }
+}
+
+/// The cluster's attributes that the configuration does not set for this node, then the node's own from the database.
+fn stored_attributes<'s>(
+    state: &'s ClusterState,
+    record: &'s NodeRecord,
+) -> impl Iterator<Item = (String, String)> {
+    let is_configured = |name: &String| {
+        state.spec.nodes.iter().any(|node| node.name == record.name && node.attributes.contains_key(name))
+    };
+    let of_cluster = state.attributes.iter().filter(move |(name, _)| !is_configured(name));
+    of_cluster.chain(&record.attributes).map(|(name, value)| (name.clone(), value.clone()))
+}
+
+/// The types that the node cannot load, and the resources whose components differ from the baseline.
+fn recorded_not_ready<'s>(state: &'s ClusterState, record: &'s NodeRecord) -> impl Iterator<Item = NotReady> {
+    let lost = record.types.iter().filter_map(|(kind, problem)| Some((kind, problem.as_ref()?)));
+    let types = lost.map(|(kind, problem)| NotReady {
+        kind: kind.clone(),
+        resource: None,
+        reason: problem.reason.clone(),
+        degree: Degree::Unable,
+    });
+    types.chain(record.readiness.resources.iter().filter_map(|(path, verdict)| {
+        let (group, name) = path.split_once('/')?;
+        let group = state.spec.groups.iter().find(|spec| spec.name.as_str() == group)?;
+        let resource = group.resources.iter().find(|spec| spec.name.as_str() == name)?;
+        Some(NotReady {
+            kind: resource.kind.clone(),
+            resource: Some(path.clone()),
+            reason: verdict.reason.clone(),
+            degree: match verdict.degree {
+                ReadinessDegree::Lowered => Degree::Lowered,
+                ReadinessDegree::NotReady => Degree::NotReady,
+                ReadinessDegree::Unable => Degree::Unable,
+            },
+        })
+    }))
+}

@@ -1,0 +1,56 @@
+//! How long a successor waits for a copy of a group, as a function of the cluster database.
+
+use crate::protection;
+use lease::{Bound, Settings, Wait};
+use membership::timers::Timers;
+use model::desired::{Profile, StallPolicy};
+use model::stored::{ClusterState, CopyRecord};
+use model::{GroupName, NodeId, ResourceName};
+use std::time::Duration;
+
+/// The lease settings for these timers. `pause_ms` is the longest hypervisor pause that the administrator assumes.
+///
+/// Settings that contradict each other are replaced by those of the default profile.
+///
+/// # Panics
+/// If the timers of the default profile contradict each other, which a test of `membership` excludes.
+#[must_use]
+pub fn settings_of(timers: &Timers, stall_policy: StallPolicy, pause_ms: Option<u64>) -> Settings {
+    let settings = |timers: &Timers| {
+        let Timers { heartbeat, election_max, lease, in_flight, .. } = *timers;
+        let pause = pause_ms.map(Duration::from_millis);
+        Settings::new(protection::figures(heartbeat, election_max, lease, in_flight, stall_policy, pause))
+    };
+    settings(timers)
+        .or_else(|_| settings(&Timers::for_profile(Profile::Default)))
+        .expect("the timers of the profile `default` agree with each other")
+}
+
+/// How long a successor waits. During a change of profile, the longer wait of the two profiles applies.
+#[must_use]
+pub fn wait(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Wait {
+    let profiles = state.longest_profile.into_iter().chain([state.spec.profile]);
+    let bounds = profiles.map(|profile| bound(state, profile, group, owner, copy).wait());
+    bounds.max().unwrap_or(Wait::For(Duration::ZERO))
+}
+
+/// The terms that add up to the wait under one profile.
+#[must_use]
+pub fn bound(
+    state: &ClusterState,
+    profile: Profile,
+    group: &GroupName,
+    owner: NodeId,
+    copy: &CopyRecord,
+) -> Bound {
+    let settings =
+        settings_of(&Timers::for_profile(profile), state.spec.stall_policy, state.spec.assume_pause_below_ms);
+    let spec = state.spec.group(group);
+    let former = state.groups.get(group).map_or(&[][..], |record| &record.former);
+    let spec_of = |name: &ResourceName| {
+        let resource = spec.and_then(|spec| spec.resources.iter().find(|one| one.name == *name));
+        // Of a group that was removed from the configuration, only disks and addresses are known.
+        resource.or_else(|| former.iter().map(|one| &one.spec).find(|one| one.name == *name))
+    };
+    protection::bound(&settings, state, owner, group, copy, spec_of)
+}

@@ -1,0 +1,163 @@
+//! Drives `execution::leader::reachability`: sends its probes, and turns its verdicts into events and alarms.
+
+use crate::node::{Node, TheEngine};
+use api::Alarm;
+use execution::leader::reachability::{Action, BrokenLinks, Fault, LinkFault, Reach, Tick, contact_timeout};
+use model::NodeId;
+use model::stored::MemberHint;
+use node_data::clock;
+use peer_network::paths;
+use std::sync::Arc;
+use store::engine::Role;
+
+/// Updates the verdicts with every heartbeat while this node leads.
+pub async fn run(node: Arc<Node>) {
+    loop {
+        clock::beat(node.timers().heartbeat).await;
+        let Some(engine) = node.engine().filter(|engine| engine.leading().is_some()) else {
+            node.leading.reachability().step_down();
+            continue;
+        };
+        for action in tick(&node, &engine) {
+            execute(&node, &engine, action);
+        }
+    }
+}
+
+fn tick(node: &Node, engine: &TheEngine) -> Vec<Action> {
+    let (standing, state, timers) = (engine.standing(), engine.state(), node.timers());
+    let heard = node.peers(|peers| peers.up().collect());
+    let answer_ages =
+        standing.peers.iter().filter_map(|(id, peer)| Some((*id, peer.answered_age?))).collect();
+    node.leading.reachability().tick(&Tick {
+        now: clock::moment(),
+        me: standing.node,
+        term: standing.term,
+        has_raft_quorum: standing.role == Role::Leader && standing.quorum_within(timers.election_max * 2),
+        timers: &timers,
+        state: &state,
+        voters: &standing.voters,
+        heard: &heard,
+        answer_ages: &answer_ages,
+    })
+}
+
+fn execute(node: &Arc<Node>, engine: &TheEngine, action: Action) {
+    let name = |id: NodeId| node.book.member(id).map(|member| member.name);
+    match action {
+        Action::Probe(id) => drop(tokio::spawn(probe(node.clone(), id))),
+        Action::HandOver(id) => drop(tokio::spawn(hand_over(node.clone(), engine.clone(), id))),
+        Action::Replan => node.leading.wake(),
+        Action::FaultRaised(id, fault) => {
+            if let Some(name) = name(id) {
+                node.log
+                    .raise(events::NodeUnreachable { node: name, problem: describe_fault(node, id, fault) });
+            }
+        }
+        Action::FaultCleared(id) => {
+            if let Some(name) = name(id) {
+                node.log.raise(events::NodeReachable { node: name });
+            }
+        }
+        Action::LinkFaultRaised(id, fault) => {
+            if let Some(name) = name(id) {
+                node.log
+                    .raise(events::PeerLinkBroken { node: name, problem: describe_link(node, id, fault) });
+            }
+        }
+    }
+}
+
+async fn probe(node: Arc<Node>, id: NodeId) {
+    let timeout = contact_timeout(&node.timers());
+    let answer = if node.state().speaks(3) {
+        node.call_json::<BrokenLinks>(id, paths::LINKS, &(), timeout).await
+    } else {
+        // Every version answers this request.
+        node.call_json::<Vec<MemberHint>>(id, paths::MEMBERS, &(), timeout)
+            .await
+            .map(|_| BrokenLinks::default())
+    };
+    match answer {
+        Ok(links) => node.leading.reachability().probe_answered(id, &links),
+        Err(error) => tracing::debug!(%error, node = %id, "a probe failed"),
+    }
+}
+
+/// This node's answer to a probe.
+#[must_use]
+pub fn broken_links(node: &Node) -> BrokenLinks {
+    let members = node.other_members().into_iter().map(|member| member.id);
+    BrokenLinks {
+        no_heartbeats: members.filter(|id| !node.is_up(*id)).collect(),
+        no_answers: node.unanswered_greetings.borrow().clone(),
+    }
+}
+
+async fn hand_over(node: Arc<Node>, engine: TheEngine, successor: NodeId) {
+    let _voters_stay = node.changing_members.lock().await;
+    match (engine.transfer_leadership(successor).await, node.book.member(successor)) {
+        (Ok(()), Some(to)) => {
+            let reason = "it receives no heartbeats or no requests from most voters".to_owned();
+            node.log.raise(events::LeadershipTransferred { from: node.name().clone(), to: to.name, reason });
+        }
+        (Ok(()), None) => {}
+        (Err(error), _) => tracing::info!(%error, "the leadership was not transferred"),
+    }
+}
+
+fn describe_fault(node: &Node, id: NodeId, fault: Fault) -> String {
+    fault.describe(node.name().as_str(), &node.book.name(id))
+}
+
+fn describe_link(node: &Node, id: NodeId, fault: LinkFault) -> String {
+    let name = node.book.name(id);
+    match fault {
+        LinkFault::NoHeartbeatsFrom(other) => {
+            format!("heartbeats (UDP) from {} to {name} are lost", node.book.name(other))
+        }
+        LinkFault::NoAnswersFrom(other) => {
+            format!("TCP connections from {name} to {} fail", node.book.name(other))
+        }
+    }
+}
+
+/// The leader's alarms about the other nodes; none on a follower.
+pub fn alarms(node: &Node) -> Vec<Alarm> {
+    let (verdicts, link_faults) = {
+        let reachability = node.leading.reachability();
+        (reachability.verdicts(), reachability.link_faults())
+    };
+    let alarm = |event: u32, id: NodeId, text: String| Alarm { event, node: node.book.name(id), text };
+    let faults = verdicts.into_iter().filter_map(|(id, reach)| {
+        let effect = match reach {
+            Reach::Impaired(_) => "It keeps its groups while its lease lasts, and gets no others",
+            _ => "It counts as down",
+        };
+        let text = format!("{}. {effect}", describe_fault(node, id, reach.fault()?));
+        Some(alarm(events::NodeUnreachable::ENTRY.id, id, text))
+    });
+    let links = link_faults.into_iter().map(|(id, fault)| {
+        let text =
+            format!("{}; the cluster may not survive the loss of its leader", describe_link(node, id, fault));
+        alarm(events::PeerLinkBroken::ENTRY.id, id, text)
+    });
+    // For a follower that still receives these heartbeats. Older versions would show the alarm beside their own.
+    let is_forwarded = crate::planning::leads(node) && node.state().speaks(3);
+    let silent = node.other_members().into_iter().filter(|other| is_forwarded && !node.is_up(other.id));
+    let silent = silent.map(|other| {
+        let text = format!("heartbeats from {} to the leader {} are lost", other.name, node.name());
+        alarm(events::NodeDown::ENTRY.id, other.id, text)
+    });
+    faults.chain(links).chain(silent).collect()
+}
+
+/// Appends the leader's alarms to this node's own. A node that is down for both is listed once.
+pub(crate) fn merge_alarms(own: &mut Vec<Alarm>, of_leader: &[Alarm]) {
+    for alarm in of_leader {
+        let is_same = |known: &Alarm| known.event == alarm.event && known.node == alarm.node;
+        if alarm.event != events::NodeDown::ENTRY.id || !own.iter().any(is_same) {
+            own.push(alarm.clone());
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Leases: the leader's grants around `execution::leader::grants`, and in [`renewal`] each node's requests.
+//!
+//! The state machine is given the requests with their time of arrival, the marks of the rounds that a majority has
+//! answered, the voters' evidence about older leaders, and the database with the term of its latest entry.
+
+pub mod renewal;
+
+use crate::node::{Node, TheEngine};
+use execution::leader::grants::Grantor;
+use execution::{Clock, takeover_wait};
+use lease::{Clocks, Mark, Voter, Wait};
+use membership::timers::Timers;
+use model::desired::Profile;
+use model::stored::{Actor, ClusterState, Command, Heartbeat, LeaseGrant, LeaseRequest};
+use model::{GroupName, Moment, NodeId};
+use node_data::clock;
+use planner::Takeover;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use store::engine::{LeadingTerm, LeaseHooks};
+use tokio::sync::watch;
+
+/// How often the leader checks whether a change of profile is complete.
+const PROFILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The leases that this node grants while it leads, and its record of leaders as a voter.
+///
+/// `inner` is locked before `voter` or `clocks`.
+pub struct Leases {
+    /// As old as this process.
+    voter: Mutex<Voter>,
+    inner: Mutex<Inner>,
+    /// Counts grants.
+    granted: watch::Sender<u64>,
+    /// The clocks of the other members. Every node keeps them, for when it becomes the leader.
+    clocks: Mutex<Clocks>,
+}
+
+#[derive(Default)]
+struct Inner {
+    grantor: Grantor,
+    /// The latest grant of each node in the current term.
+    latest: BTreeMap<NodeId, LeaseGrant>,
+}
+
+impl Default for Leases {
+    fn default() -> Self {
+        Self {
+            voter: Mutex::new(Voter::new(clock::moment())),
+            inner: Mutex::default(),
+            granted: watch::Sender::new(0),
+            clocks: Mutex::new(Clocks::new(lease::settings::DRIFT_PPM)),
+        }
+    }
+}
+
+impl Leases {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn voter(&self) -> MutexGuard<'_, Voter> {
+        self.voter.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn clocks(&self) -> MutexGuard<'_, Clocks> {
+        self.clocks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set_term(&self, me: NodeId, leading: Option<LeadingTerm>) {
+        let mut inner = self.lock();
+        if inner.grantor.term() != leading.as_ref().map(|leading| leading.term) {
+            inner.latest.clear();
+        }
+        match leading {
+            Some(LeadingTerm { term, electorates }) => {
+                inner.grantor.lead(clock::moment(), me, term, electorates, &mut self.voter());
+            }
+            None => inner.grantor.step_down(),
+        }
+    }
+
+    /// A heartbeat has arrived.
+    pub fn observe(&self, now: Moment, beat: &Heartbeat) {
+        self.clocks().observe(now, beat.node, beat.incarnation, beat.boot);
+    }
+
+    /// Takes in the database as this node has applied it.
+    pub fn follow(&self, engine: &TheEngine) {
+        let (state, entry_term) = engine.applied();
+        self.lock().grantor.apply_database(&state, entry_term.unwrap_or(0));
+    }
+
+    /// Whether this node leads and knows all owners.
+    pub fn is_known(&self, node: &Node) -> bool {
+        let term = node.engine().map(|engine| engine.term());
+        term.is_some() && self.lock().grantor.known_term() == term
+    }
+
+    /// Grants the requests that a majority has confirmed.
+    fn grant(&self, engine: &TheEngine) {
+        let mut inner = self.lock();
+        let Some(mark) = inner.grantor.term().and_then(|term| engine.quorum_mark(term)) else { return };
+        let grants = inner.grantor.grant(clock::moment(), Mark(mark), &mut self.voter());
+        if grants.is_empty() {
+            return;
+        }
+        inner.latest.extend(grants.into_iter().map(|grant| (grant.request.node, grant)));
+        drop(inner);
+        self.granted.send_modify(|count| *count += 1);
+    }
+
+    /// When another node may take over the copy of a group that `owner` has.
+    pub fn takeover(&self, node: &Node, state: &ClusterState, group: &GroupName, owner: NodeId) -> Takeover {
+        let Some(copy) = state.groups.get(group).and_then(|record| record.copies.get(&owner)) else {
+            return Takeover::Now;
+        };
+        self.takeover_after(node, group, owner, takeover_wait::wait(state, group, owner, copy))
+    }
+
+    /// As [`Self::takeover`], for a given bound.
+    pub(crate) fn takeover_after(
+        &self,
+        node: &Node,
+        group: &GroupName,
+        owner: NodeId,
+        wait: Wait,
+    ) -> Takeover {
+        let peers: Vec<NodeId> = node.peers(|peers| peers.up().collect());
+        let now = Clock { boot: clock::moment(), wall: clock::wall() };
+        self.lock().grantor.takeover(now, (group, owner), wait, &self.clocks(), &peers)
+    }
+}
+
+impl LeaseHooks for Leases {
+    fn hears(&self, term: u64) -> bool {
+        self.voter().hears(clock::moment(), term).is_ok()
+    }
+
+    fn answered_older(&self, term: u64) -> Option<Duration> {
+        self.voter().evidence(clock::moment(), term)
+    }
+
+    fn evidence(&self, term: u64, voter: NodeId, age: Duration) {
+        let now = clock::moment();
+        self.lock().grantor.record_evidence(now, term, voter, age);
+    }
+}
+
+/// Answers a lease request once a majority has answered a round that began after it arrived.
+pub async fn answer_request(node: &Arc<Node>, request: LeaseRequest) -> Option<LeaseGrant> {
+    let engine = node.engine()?;
+    let leases = &node.leading.leases;
+    let mut granted = leases.granted.subscribe();
+    if !node.leading.reachability().admit_lease_request(request.node) {
+        return None;
+    }
+    if !leases.lock().grantor.queue_request(clock::moment(), Mark(engine.mark_now()), request) {
+        return None;
+    }
+    leases.grant(&engine);
+    let answered = async {
+        loop {
+            let latest = leases.lock().latest.get(&request.node).copied();
+            let mine = |grant: &LeaseGrant| grant.request.incarnation == request.incarnation;
+            if let Some(grant) = latest.filter(mine).filter(|grant| grant.request.number >= request.number) {
+                return Some(grant);
+            }
+            granted.changed().await.ok()?;
+        }
+    };
+    tokio::time::timeout(node.timers().lease, answered).await.ok()?
+}
+
+/// Completes a change of profile: once all leases of the former profile have expired, the waits of the new one apply.
+pub async fn settle_profile(node: Arc<Node>) {
+    let mut since: Option<(Profile, Moment)> = None;
+    loop {
+        clock::beat(PROFILE_POLL_INTERVAL).await;
+        let state = node.state();
+        let Some(longest) = state.longest_profile.filter(|_| crate::planning::leads(&node)) else {
+            since = None;
+            continue;
+        };
+        let now = clock::moment();
+        let (_, began) =
+            *since.insert(since.filter(|(known, _)| *known == longest).unwrap_or((longest, now)));
+        // Twice the lease, for clock drift and requests in flight.
+        if now.since(began) > Timers::for_profile(longest).lease * 2 {
+            let actor = Actor::Node(node.name().clone());
+            // A failed write is repeated at the next poll.
+            let _ = node.write(actor, Command::SettleProfile { profile: state.spec.profile }).await;
+        }
+    }
+}
+
+/// Grants leases whenever a majority has answered or the database has changed.
+pub async fn run(node: Arc<Node>) {
+    let leases = &node.leading.leases;
+    loop {
+        let Some(engine) = node.engine() else {
+            tokio::time::sleep(node.timers().heartbeat).await;
+            continue;
+        };
+        let mut moves = engine.quorum_moves();
+        loop {
+            if let Some(id) = node.id() {
+                leases.set_term(id, engine.leading());
+            }
+            leases.follow(&engine);
+            leases.grant(&engine);
+            tokio::select! {
+                moved = moves.next() => if moved.is_none() { break },
+                () = clock::beat(node.timers().heartbeat) => {}
+            }
+            if node.engine().is_none() {
+                break;
+            }
+        }
+        tokio::time::sleep(node.timers().heartbeat).await;
+    }
+}

@@ -1,0 +1,66 @@
+//! Links that fail in one direction or for one protocol while heartbeats still reach the leader.
+
+use super::failover::{ADDRESS, FILE, is_online_on, online_on};
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
+use api::Status;
+use events::{NodeReachable, NodeUnreachable};
+use lab::{Network, Traffic};
+use std::time::{Duration, Instant};
+
+/// Starts `web` on a follower. Returns the leader, the owner and the standby.
+fn start_on_follower(cluster: &Cluster) -> [Node<'_>; 3] {
+    let [n1, n2, n3] = [1, 2, 3].map(|number| cluster.node(number));
+    n1.apply(FILE).ok();
+    let leader = cluster.settled(&[n1, n2, n3]);
+    let followers = cluster.others(leader);
+    wait_for("web runs", || online_on(leader, "web"));
+    leader.run(&format!("group move web --to {}", followers[0].name())).ok();
+    [leader, followers[0], followers[1]]
+}
+
+fn has_alarm(status: &Status, node: Node<'_>, words: &str) -> bool {
+    let mut alarms = status.alarms.iter().filter(|alarm| alarm.event == NodeUnreachable::ENTRY.id);
+    alarms.any(|alarm| alarm.node == node.name() && alarm.text.contains(words))
+}
+
+#[test]
+fn the_group_of_a_follower_that_does_not_hear_the_leader_moves() {
+    let cluster = formed!(3 of 4);
+    let [leader, owner, standby] = start_on_follower(&cluster);
+    let referee = cluster.lab().hosts()[3].watch_address(ADDRESS, Network::First).unwrap();
+    let first = wait_for("the owner answers", || referee.latest());
+    let cut = Instant::now();
+    cluster.lab().cut(Traffic::one_way(leader.host(), owner.host())).unwrap();
+    eventually("another node answers", || referee.latest().is_some_and(|node| node != first));
+    eprintln!("the address answered on another node after {:?}", cut.elapsed());
+    let direction = format!("traffic from {} to {} is lost", leader.name(), owner.name());
+    standby.until("the alarm names the direction", |status| has_alarm(status, owner, &direction));
+    cluster.lab().heal().unwrap();
+    leader.until("the alarm clears", |status| status.alarms.is_empty());
+    leader.tells(NodeReachable::ENTRY);
+    assert_eq!(referee.end().several(), []);
+}
+
+#[test]
+fn a_standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_no_target() {
+    let cluster = formed!(3);
+    let [leader, owner, standby] = start_on_follower(&cluster);
+    let nft = |script: &str| assert!(standby.host().command("nft").arg(script).status().unwrap().success());
+    nft("add table inet firewall; add chain inet firewall in { type filter hook input priority 0; }; \
+         add rule inet firewall in tcp dport 7400 drop");
+    let direction = format!("TCP connections from {} to {} fail", leader.name(), standby.name());
+    owner.until("the alarm names the direction", |status| has_alarm(status, standby, &direction));
+
+    let started = Instant::now();
+    let doctor = owner.run("doctor");
+    assert!(doctor.stderr.contains(&format!("the components of {} could not be seen", standby.name())));
+    assert!(started.elapsed() < Duration::from_secs(30), "the timeout of the components is 60 s");
+
+    leader.run(&format!("group move web --to {}", standby.name())).refused(&["cannot be moved"]);
+    leader.run(&format!("node drain {}", owner.name())).ok();
+    is_online_on(leader, "web", leader.name());
+
+    nft("delete table inet firewall");
+    leader.until("the alarm clears", |status| status.alarms.is_empty());
+    leader.run(&format!("group move web --to {}", standby.name())).ok();
+}

@@ -1,0 +1,228 @@
+//! Liveness under one lasting fault of a link, in one direction or of one protocol, in a cluster without other faults.
+
+use crate::tests::cluster::broken::Broken;
+use crate::tests::cluster::net::Protocol;
+use crate::tests::cluster::specification::id;
+use crate::tests::cluster::world::{Kind, Shared, World, simulate};
+use execution::leader::reachability::Reach;
+use futures::channel::mpsc::UnboundedReceiver;
+use model::desired::Profile;
+use model::stored::{Command, GroupChange, NodeIntent};
+
+const SECOND_US: u64 = 1_000_000;
+const POLL_US: u64 = 50_000;
+
+/// The group `web`, which a gate protects.
+const GROUP: usize = 0;
+
+/// The nodes by their role before the fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Leader,
+    Owner,
+    Standby,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum LinkFault {
+    /// All packets in one direction are dropped. TCP then fails in both directions.
+    Packets(Role, Role),
+    /// One protocol is blocked in one direction.
+    Blocked(Protocol, Role, Role),
+    /// A firewall on a node blocks one protocol from all others.
+    Inbound(Protocol, Role),
+}
+
+/// Three nodes, with `web` on a follower.
+struct Cluster {
+    world: Shared,
+    sooner: UnboundedReceiver<()>,
+    /// The node of each [`Role`].
+    nodes: [usize; 3],
+}
+
+impl Cluster {
+    async fn start(seed: u64, broken: Broken) -> Self {
+        let kind = Kind {
+            nodes: 3,
+            profile: Profile::Default,
+            assumed: false,
+            watched: false,
+            timeouts: false,
+            default_gate: false,
+            quiet: true,
+        };
+        let (world, sooner) = World::begin(seed, kind, broken).await;
+        let mut cluster = Self { world, sooner, nodes: [0; 3] };
+        cluster.run(3 * SECOND_US).await;
+        let leader = cluster.world.lock().leader(0).expect("a quiet cluster has a leader");
+        let step = 1 + usize::from(seed % 2 == 1);
+        cluster.nodes = [leader, (leader + step) % 3, (leader + 2 * step) % 3];
+        let change = GroupChange::Move(Some(cluster.name(Role::Owner)));
+        cluster.submit(Command::SetGroup { group: "web".parse().unwrap(), change });
+        cluster.run(4 * SECOND_US).await;
+        assert_eq!(cluster.serving_node(), Some(cluster.node(Role::Owner)));
+        cluster
+    }
+
+    fn node(&self, role: Role) -> usize {
+        self.nodes[role as usize]
+    }
+
+    fn name(&self, role: Role) -> model::NodeName {
+        format!("n{}", self.node(role) + 1).parse().unwrap()
+    }
+
+    fn submit(&self, command: Command) {
+        self.world.lock().write_of_somebody(self.node(Role::Leader), command);
+    }
+
+    fn inject(&self, fault: LinkFault) {
+        let net = &mut self.world.lock().net;
+        match fault {
+            LinkFault::Packets(from, to) => net.drop_packets(self.node(from), self.node(to)),
+            LinkFault::Blocked(protocol, from, to) => net.block(protocol, self.node(from), self.node(to)),
+            LinkFault::Inbound(protocol, to) => net.block_inbound(protocol, self.node(to)),
+        }
+    }
+
+    fn serving_node(&self) -> Option<usize> {
+        let world = self.world.lock();
+        world.oracle.online(world.now_us, GROUP)
+    }
+
+    /// Runs for `span_us`. Returns the end of the last outage of `web` from the start of the span; zero without one.
+    async fn run(&mut self, span_us: u64) -> u64 {
+        let start_us = self.world.lock().now_us;
+        let mut outage_end_us = 0;
+        for elapsed_us in (1..=span_us / POLL_US).map(|poll| poll * POLL_US) {
+            self.world.until(&mut self.sooner, start_us + elapsed_us).await;
+            if self.serving_node().is_none() {
+                outage_end_us = elapsed_us;
+            }
+        }
+        assert_eq!(self.world.lock().oracle.violations, Vec::<String>::new());
+        outage_end_us
+    }
+
+    /// Whether a leader knows of a fault: a node is down or unreachable, or a link is broken.
+    fn has_alarm(&self) -> bool {
+        let world = self.world.lock();
+        (0..3).filter(|node| world.leads(*node).is_some()).any(|node| {
+            let daemon = &world.daemons[node];
+            let reachability = &daemon.leading.reachability;
+            daemon.peers.up().count() < 2
+                || reachability.verdicts().values().any(|reach| reach.fault().is_some())
+                || !reachability.link_faults().is_empty()
+        })
+    }
+}
+
+/// The end of the outage that a fault causes, within 10 s.
+fn outage_end_us(seed: u64, broken: Broken, fault: LinkFault) -> u64 {
+    simulate(seed, async {
+        let mut cluster = Cluster::start(seed, broken).await;
+        cluster.inject(fault);
+        cluster.run(10 * SECOND_US).await
+    })
+}
+
+#[test]
+fn the_group_of_a_follower_that_does_not_hear_the_leader_moves_within_5_s() {
+    let fault = LinkFault::Packets(Role::Leader, Role::Owner);
+    for seed in 0..4 {
+        let end_us = outage_end_us(seed, Broken::Nothing, fault);
+        assert!((1..5 * SECOND_US).contains(&end_us), "seed {seed}: {end_us} us");
+    }
+    assert_eq!(
+        outage_end_us(0, Broken::HeartbeatsTrusted, fault),
+        10 * SECOND_US,
+        "it stays down without the check"
+    );
+}
+
+/// Blocks inbound TCP on the standby, drains the owner, and requests a move to the standby. Returns where `web` runs then.
+fn drain_onto_blocked_standby(seed: u64, broken: Broken) -> Option<Role> {
+    simulate(seed, async {
+        let mut cluster = Cluster::start(seed, broken).await;
+        cluster.inject(LinkFault::Inbound(Protocol::Requests, Role::Standby));
+        cluster.run(4 * SECOND_US).await;
+        let change = GroupChange::Move(Some(cluster.name(Role::Standby)));
+        cluster
+            .submit(Command::SetNodeIntent { node: cluster.name(Role::Owner), intent: NodeIntent::Draining });
+        cluster.submit(Command::SetGroup { group: "web".parse().unwrap(), change });
+        cluster.run(3 * SECOND_US).await;
+        let serving = cluster.serving_node();
+        [Role::Leader, Role::Owner, Role::Standby]
+            .into_iter()
+            .find(|role| Some(cluster.node(*role)) == serving)
+    })
+}
+
+#[test]
+fn a_standby_with_inbound_tcp_blocked_is_no_target() {
+    for seed in 0..2 {
+        assert_eq!(drain_onto_blocked_standby(seed, Broken::Nothing), Some(Role::Leader), "seed {seed}");
+    }
+    assert_eq!(
+        drain_onto_blocked_standby(0, Broken::HeartbeatsTrusted),
+        None,
+        "it stays down without the check"
+    );
+}
+
+#[test]
+fn an_owner_with_inbound_tcp_blocked_keeps_serving_and_can_be_drained() {
+    simulate(0, async {
+        let mut cluster = Cluster::start(0, Broken::Nothing).await;
+        cluster.inject(LinkFault::Inbound(Protocol::Requests, Role::Owner));
+        assert_eq!(cluster.run(8 * SECOND_US).await, 0);
+        let (leader, owner) = (cluster.node(Role::Leader), cluster.node(Role::Owner));
+        let verdicts = cluster.world.lock().daemons[leader].leading.reachability.verdicts();
+        assert!(matches!(verdicts[&id(owner)], Reach::Impaired(_)), "{verdicts:?}");
+        let view = cluster.world.lock().with_inputs(leader, |inputs| inputs.view());
+        assert!(view.nodes[owner].not_ready.iter().any(|it| it.reason.contains("TCP")), "{view:?}");
+        cluster
+            .submit(Command::SetNodeIntent { node: cluster.name(Role::Owner), intent: NodeIntent::Draining });
+        assert!(cluster.run(6 * SECOND_US).await < 5 * SECOND_US);
+        assert_ne!(cluster.serving_node(), Some(owner));
+    });
+}
+
+/// For every fault on the links of one node: the group runs within 5 s and stays up, the leader knows of the
+/// fault within 30 s, and the alarm clears after the repair.
+fn every_fault_is_survived(from: Role) {
+    let protocols = [Protocol::Heartbeats, Protocol::Requests];
+    let mut faults: Vec<LinkFault> = protocols.map(|protocol| LinkFault::Inbound(protocol, from)).into();
+    for to in [Role::Leader, Role::Owner, Role::Standby].into_iter().filter(|to| *to != from) {
+        faults.push(LinkFault::Packets(from, to));
+        faults.extend(protocols.map(|protocol| LinkFault::Blocked(protocol, from, to)));
+    }
+    for (seed, fault) in (0..).zip(faults) {
+        simulate(seed, async {
+            let mut cluster = Cluster::start(seed, Broken::Nothing).await;
+            cluster.inject(fault);
+            let end_us = cluster.run(24 * SECOND_US).await;
+            assert!(end_us < 5 * SECOND_US, "{fault:?}: down until {end_us} us");
+            assert!(cluster.has_alarm(), "{fault:?}");
+            cluster.world.lock().net.heal();
+            assert_eq!(cluster.run(6 * SECOND_US).await, 0, "{fault:?}: interrupted by the repair");
+            assert!(!cluster.has_alarm(), "{fault:?}");
+        });
+    }
+}
+
+#[test]
+fn every_fault_at_the_leader_is_survived_and_reported() {
+    every_fault_is_survived(Role::Leader);
+}
+
+#[test]
+fn every_fault_at_the_owner_is_survived_and_reported() {
+    every_fault_is_survived(Role::Owner);
+}
+
+#[test]
+fn every_fault_at_the_standby_is_survived_and_reported() {
+    every_fault_is_survived(Role::Standby);
+}
