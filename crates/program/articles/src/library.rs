@@ -4,7 +4,7 @@ use crate::article::Article;
 use std::sync::LazyLock;
 
 /// One file each, in the order of their numbers. A test holds this list against the folder.
-const FILES: [&str; 35] = [
+const FILES: [&str; 36] = [
     include_str!("../articles/0001-older-components.toml"),
     include_str!("../articles/0002-update-broke-it.toml"),
     include_str!("../articles/0003-withdrawn.toml"),
@@ -40,6 +40,7 @@ const FILES: [&str; 35] = [
     include_str!("../articles/0033-watchdog.toml"),
     include_str!("../articles/0034-package-database.toml"),
     include_str!("../articles/0035-rollout-stopped.toml"),
+    include_str!("../articles/0036-node-unreachable.toml"),
 ];
 
 static ALL: LazyLock<Vec<Article>> = LazyLock::new(|| {

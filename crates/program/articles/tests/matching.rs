@@ -132,6 +132,7 @@ fn failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
         ("SF-0033", alarms(&[20912])),
         ("SF-0034", vec![vec![Fact::new(Kind::Trouble, Some("n2"), "dpkg was interrupted")]]),
         ("SF-0035", alarms(&[21043])),
+        ("SF-0036", alarms(&[20410, 20412])),
     ]
 }
 
