@@ -40,6 +40,7 @@ pub use status::{
     Quorum, ResourceShown, Standing, Status, UpDown,
 };
 pub use verbs::{
-    MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, ThirdVoteRequest, ThirdVoteShown,
+    FenceRequest, MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, ThirdVoteRequest,
+    ThirdVoteShown,
 };
 pub use verdicts::{GroupOutlook, ResourceWait, WaitTerm};

@@ -19,6 +19,7 @@
 //! Read next: [`order`], [`runner`], [`executor`]; then [`leader`] and [`member`], the loops around them.
 
 pub mod executor;
+pub mod fencing;
 pub mod forecast;
 pub mod leader;
 pub mod member;

@@ -7,9 +7,11 @@
 //!   has changed alone. So after a power cut both nodes wait for each other.
 //! * The vote ends when the other node is heard of, before anything is done that this node asks for.
 //!
-//! The leader fences first, and the other node much later, so that a cut line does not end both.
+//! The leader fences first. The other node waits until the leader's devices have had their full timeouts, so that a network
+//! partition does not end both.
 
 use crate::Moment;
+use crate::timers::Timers;
 use std::time::Duration;
 
 /// The waits of a node before it fences.
@@ -25,10 +27,37 @@ pub struct Patience {
     pub stall: Duration,
 }
 
+/// Added to the follower's wait: the two nodes do not notice a partition at the same moment.
+const FOLLOWER_MARGIN: Duration = Duration::from_secs(4);
+
 impl Default for Patience {
     fn default() -> Self {
-        let seconds = Duration::from_secs;
-        Self { leader: seconds(1), follower: seconds(60), retry: seconds(10), stall: seconds(1) }
+        Self::for_devices(Duration::ZERO)
+    }
+}
+
+impl Patience {
+    /// The waits of a node whose own devices, used one after the other by the other node, take `timeout` at most.
+    #[must_use]
+    pub fn for_devices(timeout: Duration) -> Self {
+        let (leader, stall) = (Duration::from_secs(1), Duration::from_secs(1));
+        let follower = timeout.saturating_add(leader + FOLLOWER_MARGIN);
+        Self { leader, follower, retry: Duration::from_secs(10), stall }
+    }
+
+    /// How long the groups of the surviving node are stopped after the other node is lost, without their own start time.
+    ///
+    /// The survivor has no majority, and so no lease, until its device has switched the other node off in `device_time`.
+    #[must_use]
+    pub fn interruption(&self, timers: &Timers, survivor_leads: bool, device_time: Duration) -> Duration {
+        let wait = if survivor_leads { self.leader } else { self.follower };
+        // An election or a change of voters, then a new lease.
+        let recovery = timers.election_max * 2;
+        timers
+            .silence
+            .saturating_sub(timers.lease)
+            .saturating_add(wait)
+            .saturating_add(device_time + recovery)
     }
 }
 
@@ -83,6 +112,24 @@ impl FenceVote {
         Self { patience, ..Self::default() }
     }
 
+    /// Replaces the waits. A wait that has begun keeps its length.
+    pub fn set_patience(&mut self, patience: Patience) {
+        self.patience = patience;
+    }
+
+    /// Takes an administrator's word that the other node is off, in place of a device's. Returns whether this node has the
+    /// vote now: the other rules hold for an administrator too. The result of an attempt in progress is ignored.
+    pub fn confirm_off(&mut self, seen: &Seen, record: Vec<u8>) -> bool {
+        if seen.other_is_up || !seen.is_voter || !seen.is_known {
+            return false;
+        }
+        if self.record.is_none() {
+            self.end();
+            self.record = Some(record);
+        }
+        true
+    }
+
     /// The voter's record. Without one it does not answer.
     #[must_use]
     pub fn record(&self) -> Option<&[u8]> {
@@ -127,7 +174,11 @@ impl FenceVote {
             self.due = None;
             return Step::Wait;
         }
-        let wait = if seen.turn == 0 { self.patience.leader } else { self.patience.follower * seen.turn };
+        let wait = if seen.turn == 0 {
+            self.patience.leader
+        } else {
+            self.patience.follower.saturating_mul(seen.turn)
+        };
         if *self.due.get_or_insert(seen.now.plus(wait)) > seen.now {
             return Step::Wait;
         }
@@ -171,15 +222,20 @@ mod tests {
     }
 
     fn check(seen: Seen, expect: Option<u64>) {
-        let found = fences_at(&mut FenceVote::default(), seen, 0, 200_000);
+        let found = fences_at(
+            &mut FenceVote::with_patience(Patience::for_devices(Duration::from_secs(150))),
+            seen,
+            0,
+            400_000,
+        );
         assert_eq!(found.map(|(ms, _)| ms), expect, "{seen:?}");
     }
 
     #[test]
     fn the_leader_fences_first_and_a_node_that_may_lack_something_never() {
         check(LOST, Some(1_000));
-        check(Seen { turn: 1, ..LOST }, Some(60_000));
-        check(Seen { turn: 2, ..LOST }, Some(120_000));
+        check(Seen { turn: 1, ..LOST }, Some(155_000));
+        check(Seen { turn: 2, ..LOST }, Some(310_000));
         check(Seen { is_known: false, ..LOST }, None);
         check(Seen { votes_alone: true, ..LOST }, None);
         check(Seen { is_voter: false, ..LOST }, None);
@@ -208,6 +264,27 @@ mod tests {
         vote.end();
         vote.finish(Moment::from_ms(5_000), attempt, Some(vec![1]));
         assert_eq!(vote.record(), None);
+    }
+
+    #[test]
+    fn an_administrator_can_stand_in_for_a_device_that_hangs() {
+        let mut vote = FenceVote::default();
+        let (_, attempt) = fences_at(&mut vote, LOST, 0, 2_000).unwrap();
+        for seen in [Seen { is_known: false, ..LOST }, Seen { other_is_up: true, ..LOST }] {
+            assert!(!vote.confirm_off(&seen, vec![1]) && vote.record().is_none());
+        }
+        assert!(vote.confirm_off(&LOST, vec![1]) && vote.replace(vec![2]));
+        vote.finish(Moment::from_ms(5_000), attempt, None);
+        assert!(vote.confirm_off(&LOST, vec![1]) && !vote.is_missing());
+        assert_eq!(vote.record(), Some(&[2][..]), "neither a late failure nor a repetition resets the voter");
+    }
+
+    #[test]
+    fn the_survivor_is_interrupted_for_its_wait_and_the_time_of_the_device() {
+        let timers = Timers::for_profile(model::desired::Profile::Default);
+        let patience = Patience::for_devices(Duration::from_secs(150));
+        let ms = |leads| patience.interruption(&timers, leads, Duration::from_secs(3)).as_millis();
+        assert_eq!((ms(true), ms(false)), (4_600, 158_600));
     }
 
     #[test]

@@ -74,6 +74,12 @@ impl Incarnations {
         holds
     }
 
+    /// The incarnation of `node` whose heartbeats are accepted.
+    #[must_use]
+    pub fn current(&self, node: NodeId) -> Option<Incarnation> {
+        self.holders.get(&node).map(|holder| holder.incarnation)
+    }
+
     /// A process claims to be `node`.
     pub fn claim(&mut self, now: Moment, node: NodeId, claimant: Incarnation) -> Claim {
         let fresh = Holder { incarnation: claimant, heard: now, contest: None };

@@ -28,6 +28,7 @@ mod bundle;
 mod command;
 mod component;
 mod event;
+mod fencing;
 mod group;
 mod guard;
 mod heartbeat;
@@ -49,6 +50,7 @@ pub use component::{
     ReadinessVerdict, SignedBaseline, SignerRecord, Subject, SymbolSet, Waiver,
 };
 pub use event::EventRecord;
+pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use group::{
     CopyRecord, CopyStage, FailureRecord, FormerResource, GateKind, GroupRecord, NeedRecord, NodeIntent,
     NodeMeans, WatchdogRecord,

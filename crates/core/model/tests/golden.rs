@@ -77,6 +77,7 @@ fn is_struct<T>() -> bool {
         "CredentialKind",
         "HelloAnswer",
         "GroupChange",
+        "FencingChange",
         "BaselineOrigin",
         "GuardDeed",
         "RolloutPurpose",
@@ -108,6 +109,7 @@ types! {
     LeaseRequest LeaseGrant
     ClusterState ClusterRecord NodeRecord EvictedRecord TokenRecord Role CredentialKind CredentialRecord
     TypeProblem VotePlace
+    FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
     GroupRecord CopyRecord CopyStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeMeans GateKind WatchdogRecord
     StorageReach
     GroupChange

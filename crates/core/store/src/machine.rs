@@ -21,6 +21,7 @@ mod attributes;
 mod components;
 mod configure;
 mod credentials;
+mod fencing;
 mod form;
 mod members;
 mod ownership;
@@ -29,6 +30,8 @@ mod rollouts;
 mod tokens;
 mod vote_places;
 mod wanted_state;
+
+pub use fencing::apply_fencing_change;
 
 use admission::Part;
 use events::Draft;
@@ -152,6 +155,7 @@ fn decide(state: &mut ClusterState, asked: Asked, command: &Command) -> Verdict 
                 members::Present { endpoints, protocol: *protocol, software, incarnation: *incarnation };
             members::update(state, &asked, *node, &now)
         }
+        Command::UpdateFencing { node, change } => fencing::update(state, *node, change),
         Command::ReportTypes { node, types } => members::report_types(state, *node, types),
         Command::Evict { node } => members::evict(state, &asked, node),
         Command::Own { group, node, if_generation, failover } => {

@@ -26,6 +26,7 @@ pub fn start_parts(node: &Arc<Node>) {
     parts::keep_running(node, "planning", leading::run);
     parts::keep_running(node, "fencing", leading::fencing::run);
     parts::keep_running(node, "fence devices", leading::fencing::devices::check);
+    parts::keep_running(node, "fence verification", leading::fencing::records::maintain);
     parts::keep_running(node, "unfencing", leading::fencing::target::maintain);
     parts::keep_running(node, "forecast", crate::forecast::run);
     parts::keep_running(node, "failover probes", crate::forecast::probe::run);

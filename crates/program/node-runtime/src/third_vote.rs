@@ -139,8 +139,13 @@ impl ThirdVote {
     /// Whether this member is a place that answered when it was asked last.
     pub fn is_up(&self, id: NodeId) -> bool {
         let is_missing = self.places.fence.lock().is_missing();
+        // A confirmed fence counts even if the last check of the devices has failed.
+        let is_held = self.places.fence.is_held();
         !is_missing
-            && self.checked().as_ref().is_some_and(|checked| checked.voter == id && checked.problem.is_none())
+            && self
+                .checked()
+                .as_ref()
+                .is_some_and(|checked| checked.voter == id && (is_held || checked.problem.is_none()))
     }
 
     /// Why the place cannot be relied on.
@@ -205,11 +210,7 @@ async fn check_once(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &V
 /// Why a place could not vote if it had to.
 async fn problem_of(node: &Node, engine: &TheEngine, place: &VotePlace) -> Option<String> {
     if is_fence(place) {
-        let state = engine.state();
-        let without = state.nodes.iter().find(|(id, _)| !state.has_fence(**id));
-        let unusable = node.leading.fences.unusable().into_iter().next();
-        let unusable = unusable.map(|(of, why)| format!("the fence device of {of}: {why}"));
-        return without.map(|(_, record)| format!("{} has no fence device", record.name)).or(unusable);
+        return fence_vote::problem(node, &engine.state());
     }
     engine.check_vote_place(place, LIMIT).await.err().map(|why| without_place(place, &why))
 }

@@ -40,6 +40,8 @@ pub const RETIRE: &str = "/peer/v1/retire";
 /// Whether a place can have the third vote, as seen from the asked node: a [`model::stored::VotePlace`], answered with
 /// `third_vote::settings::Tried`. Since protocol 2.
 pub const TRY_VOTE_PLACE: &str = "/peer/v1/try-vote-place";
+/// The asked node is about to be fenced, and hands over the leadership if it has it. Since protocol 3.
+pub const PREPARE_FENCE: &str = "/peer/v1/prepare-fence";
 /// The asked node's own events.
 pub const EVENTS: &str = "/peer/v1/events";
 /// The planner's input as the asked node has it, or had it at a plan of its own: [`api::PlanInputsQuery`], answered with

@@ -1,6 +1,6 @@
 //! The file of a fence device: who may read it, and its lines.
 
-use crate::{CHANGE, Device, FenceError, Outlet};
+use crate::{Device, FenceError, Outlet, POWER_TIMEOUT, agents};
 use rustix::process::geteuid;
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
+use tokio::sync::OnceCell;
 
 /// The longest file that is read, in bytes.
 const FILE_MAX: u64 = 16 << 10;
@@ -27,11 +28,12 @@ pub(crate) fn read(path: &Path, folder: &Path) -> Result<Device, FenceError> {
     }
     let mut text = String::new();
     file.take(FILE_MAX).read_to_string(&mut text).map_err(unreadable)?;
-    parse(&text, folder).map_err(wrong)
+    Ok(Device { modified: metadata.modified().ok(), ..parse(&text, folder).map_err(wrong)? })
 }
 
 pub(crate) fn parse(text: &str, folder: &Path) -> Result<Device, String> {
     let mut outlets: Vec<Outlet> = Vec::new();
+    let mut stays_off = false;
     // Windows' editors begin a file with a mark.
     let text = text.trim_start_matches('\u{feff}');
     let lines = (1..).zip(text.lines().map(str::trim));
@@ -41,15 +43,20 @@ pub(crate) fn parse(text: &str, folder: &Path) -> Result<Device, String> {
             return Err(format!("line {line_number} is no option; expected name=value"));
         };
         match (name.trim(), outlets.last_mut()) {
-            ("agent", _) => {
-                let agent = usable_agent(value.trim())?;
-                outlets.push(Outlet { agent, options: String::new(), off_limit: CHANGE, off_retries: 0 });
-            }
+            ("agent", _) => outlets.push(new_outlet(value.trim())?),
             ("action", _) => return Err("`action` is chosen by the cluster; remove that line".to_owned()),
             ("pcmk_off_timeout", Some(outlet)) => {
-                outlet.off_limit = Duration::from_secs(number(name, value.trim_end_matches('s'), 1..=3600)?);
+                outlet.off_limit =
+                    Duration::from_secs(number(name, value.trim_end_matches('s'), 1..=3600)?.into());
             }
             ("pcmk_off_retries", Some(outlet)) => outlet.off_retries = number(name, value, 0..=10)?,
+            ("pcmk_reboot_action", Some(_)) => {
+                stays_off = match value.trim() {
+                    "off" => true,
+                    "reboot" => false,
+                    _ => return Err("`pcmk_reboot_action` takes `reboot` or `off`".to_owned()),
+                };
+            }
             // Agents know no spaces around the sign; without one before it, one behind it belongs to the value.
             (known, Some(outlet)) => {
                 let value = if known == name { value } else { value.trim_start() };
@@ -61,7 +68,8 @@ pub(crate) fn parse(text: &str, folder: &Path) -> Result<Device, String> {
     if outlets.is_empty() {
         return Err(NO_AGENT.to_owned());
     }
-    Ok(Device { folder: folder.to_owned(), outlets })
+    outlets.iter().try_for_each(agents::check_ends_node)?;
+    Ok(Device { folder: folder.to_owned(), outlets, stays_off, modified: None })
 }
 
 const MISSING: &str =
@@ -69,21 +77,17 @@ const MISSING: &str =
 
 const NO_AGENT: &str = "its first line names no agent; begin it with a line such as agent=fence_ipmilan";
 
-/// The name, unless it is not that of an agent that can be used.
-fn usable_agent(agent: &str) -> Result<String, String> {
+/// An outlet with default settings, if `agent` is the name of a fence agent.
+fn new_outlet(agent: &str) -> Result<Outlet, String> {
     let is_plain = agent.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     if !agent.starts_with("fence_") || !is_plain {
         return Err(format!("`{agent}` is no fence agent; their names begin with fence_"));
     }
-    if agent == "fence_ack_manual" {
-        return Err(format!(
-            "{agent} cannot be used: nothing is switched off; use `steadfast node confirm-down`"
-        ));
-    }
-    Ok(agent.to_owned())
+    let (agent, options, metadata) = (agent.to_owned(), String::new(), OnceCell::new());
+    Ok(Outlet { agent, options, off_limit: POWER_TIMEOUT, off_retries: 0, metadata })
 }
 
-fn number(name: &str, value: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
+fn number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
     let number = value.trim().parse().ok().filter(|number| range.contains(number));
     number
         .ok_or_else(|| format!("`{}` takes a number from {} to {}", name.trim(), range.start(), range.end()))

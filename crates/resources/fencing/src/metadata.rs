@@ -44,6 +44,10 @@ impl Metadata {
         }
     }
 
+    pub(crate) fn has_option(&self, name: &str) -> bool {
+        self.options.contains(&name.replace('-', "_"))
+    }
+
     /// The reason for which the agent cannot work as intended with these `name=value` lines. Agents ignore an option that
     /// they do not know, so a misspelt one would go unnoticed.
     pub(crate) fn objection(&self, agent: &str, options: &str) -> Option<String> {
@@ -53,8 +57,7 @@ impl Metadata {
             );
         }
         let mut names = options.lines().filter_map(|line| Some(line.split_once('=')?.0));
-        let unknown =
-            names.find(|name| *name != "nodename" && !self.options.contains(&name.replace('-', "_")))?;
+        let unknown = names.find(|name| *name != "nodename" && !self.has_option(name))?;
         Some(format!("lists no option `{unknown}`; `man {agent}` has its options"))
     }
 }

@@ -32,7 +32,7 @@ async fn a_node_is_fenced_once_it_was_switched_off_and_is_off() {
     assert_eq!(device.power().await, Ok(Power::Off));
     device.switch_on().await.unwrap();
     let asked = std::fs::read_to_string(folder.path().join("state")).unwrap();
-    assert_eq!(asked, "7:status\n7:off\n7:status\n7:status\n7:on\n");
+    assert_eq!(asked, ":metadata\n7:status\n7:off\n7:status\n7:status\n7:on\n");
 }
 
 #[tokio::test]
@@ -55,9 +55,9 @@ async fn a_machine_with_two_power_supplies_is_off_when_both_are() {
 async fn an_agent_that_lies_fails_or_says_nothing_useful_has_fenced_nobody() {
     for (script, why) in [
         ("exit 0", "says that the node is still on"),
-        ("[ $action = status ] && exit 2; echo no route >&2; exit 1", "`off` ended with 1: no route"),
-        ("[ $action = off ] && exit 0; echo garbage; exit 7", "`status` ended with 7: garbage"),
-        ("kill -9 $$", "was ended by signal 9"),
+        ("[ $action = status ] && exit 2; echo no route >&2; exit 1", "`off` exited with 1: no route"),
+        ("[ $action = off ] && exit 0; echo garbage; exit 7", "`status` exited with 7: garbage"),
+        ("kill -9 $$", "was killed by signal 9"),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let error = device(folder.path(), script).switch_off().await.unwrap_err().to_string();
@@ -81,17 +81,14 @@ fn a_file_that_cannot_be_used_says_why() {
     assert!(why("agent=fence_test\naction=off").contains("remove that line"));
     assert!(why("agent=fence_test\nsecret word").contains("line 2 is no option"));
     assert!(why("agent=fence_test\npcmk_off_retries=many").contains("from 0 to 10"));
+    assert!(why("agent=fence_test\npcmk_reboot_action=cycle").contains("`reboot` or `off`"));
     let folder = tempfile::tempdir().unwrap();
     let open = folder.path().join("open");
     std::fs::write(&open, "agent=fence_test\n").unwrap();
     std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(Device::read(&open).unwrap_err().to_string().contains("chmod 600"));
-    assert!(
-        Device::read(&folder.path().join("none"))
-            .unwrap_err()
-            .to_string()
-            .contains("no such file on this node")
-    );
+    let why = |path: &Path| file::read(path, Path::new("/")).unwrap_err().to_string();
+    assert!(why(&open).contains("chmod 600"));
+    assert!(why(&folder.path().join("none")).contains("no such file on this node"));
 }
 
 #[tokio::test]
@@ -104,7 +101,7 @@ async fn an_agent_that_hangs_is_ended_and_tried_again() {
     };
     let (once, repeated) = (with("plug=1"), with("plug=2\npcmk_off_retries=10"));
     let (once, repeated) = tokio::join!(once.switch_off(), repeated.switch_off());
-    assert!(once.unwrap_err().to_string().contains("did not end in time"));
+    assert!(once.unwrap_err().to_string().contains("timed out"));
     assert_eq!(repeated, Ok(()));
 }
 
@@ -137,4 +134,101 @@ async fn the_agents_of_debian_work_unmodified_and_their_metadata_is_used() {
         let error = Device::parse(text).unwrap().check_options().await.unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
     }
+}
+
+/// Logs each action in `$state`, and is off from `off` to `on`.
+const SWITCH: &str = "[ $action = metadata ] || echo $action >>$state; case $action in off) touch $state.off;; \
+                      on) rm $state.off;; status) [ -e $state.off ] && exit 2;; esac; exit 0";
+
+/// The actions of a whole fence by a stand-in for `agent`.
+async fn actions_of_a_fence(agent: &str, options: &str) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    device(folder.path(), SWITCH);
+    std::fs::rename(folder.path().join("fence_test"), folder.path().join(agent)).unwrap();
+    let device = parse(&format!("agent={agent}\n{options}"), folder.path()).unwrap();
+    device.fence().await.unwrap();
+    device.restore_power().await.unwrap();
+    std::fs::read_to_string(folder.path().join("state")).unwrap().trim().replace('\n', " ")
+}
+
+#[test]
+fn a_network_fence_is_not_accepted_as_a_power_switch() {
+    for (text, why) in [
+        ("agent=fence_aws_vpc_net\nplug=i-1", "onfence_poweroff=true"),
+        ("agent=fence_aws_vpc_net\nonfence-poweroff=1\nonfence_poweroff=false", "onfence_poweroff=true"),
+        ("agent=fence_test\nagent=fence_aws_vpc", "leaves the node running"),
+        ("agent=fence_azure_arm\nnetwork-fencing=0", "before the node is off"),
+        ("agent=fence_heuristics_ping", "switches nothing off"),
+    ] {
+        let error = parse(text, Path::new("/")).unwrap_err();
+        assert!(error.contains(why), "{text}: {error}");
+    }
+    assert!(parse("agent=fence_azure_arm\nplug=n1", Path::new("/")).is_ok());
+}
+
+#[tokio::test]
+async fn a_fenced_node_is_powered_on_unless_the_file_or_the_agent_rules_that_out() {
+    assert_eq!(actions_of_a_fence("fence_test", "").await, "off status on");
+    assert_eq!(actions_of_a_fence("fence_test", "pcmk_reboot_action=off").await, "off status");
+    assert_eq!(actions_of_a_fence("fence_aws_vpc_net", "onfence-poweroff=True").await, "off status");
+    assert_eq!(actions_of_a_fence("fence_sbd", "").await, "reboot");
+    assert_eq!(actions_of_a_fence("fence_sbd", "pcmk_reboot_action=off").await, "off status");
+}
+
+#[tokio::test]
+async fn known_agents_are_classified_without_their_metadata() {
+    let folder = tempfile::tempdir().unwrap();
+    let device = |agent: &str| parse(&format!("agent=fence_{agent}"), folder.path()).unwrap();
+    for agent in ["ilo_ssh", "ilo3_ssh", "ilo4_ssh", "ilo5_ssh", "ilo_mp", "amt_ws", "alom", "rsb"] {
+        assert!(device(agent).shares_power(), "{agent}");
+    }
+    assert!(!device("ilo_moonshot").shares_power(), "a chassis manager has its own power");
+    assert!(device("ifmib").needs_unfencing().await && !device("apc").needs_unfencing().await);
+}
+
+#[test]
+fn the_timeout_of_a_device_covers_its_retries_and_outlets() {
+    let seconds = |text: &str| parse(text, Path::new("/")).unwrap().timeout().as_secs();
+    assert_eq!(seconds("agent=fence_a"), DEFAULT_TIMEOUT.as_secs());
+    assert_eq!(seconds("agent=fence_a\npcmk_off_timeout=10\npcmk_off_retries=2"), 3 * 10 + 30);
+    assert_eq!(seconds("agent=fence_a\nagent=fence_a"), 2 * (120 + 30 + 120));
+}
+
+/// The real `fence_sbd` for n2. The program `sbd` is a stand-in that logs each message and shows the slot as clear.
+fn real_fence_sbd(folder: &Path, options: &str) -> Device {
+    let (sbd, dir) = (folder.join("sbd"), folder.display());
+    let script =
+        format!("#!/bin/sh\ncase $3 in list) echo 0 n2 clear;; message) echo $4 $5 >>{dir}/log;; esac\n");
+    std::fs::write(&sbd, script).unwrap();
+    std::fs::set_permissions(&sbd, std::fs::Permissions::from_mode(0o700)).unwrap();
+    Device::parse(&format!("agent=fence_sbd\nplug=n2\nsbd_path={dir}/sbd\n{options}")).unwrap()
+}
+
+#[tokio::test]
+async fn the_real_fence_sbd_resets_the_node() {
+    if !Path::new("/usr/sbin/fence_sbd").exists() {
+        return lab::machine_lacks("the_real_fence_sbd_resets_the_node", "fence-agents");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let device = real_fence_sbd(folder.path(), "devices=/dev/null\nmethod=onoff");
+    device.fence().await.unwrap();
+    device.restore_power().await.unwrap();
+    assert_eq!(std::fs::read_to_string(folder.path().join("log")).unwrap(), "n2 reset\n");
+}
+
+#[tokio::test]
+async fn a_real_agent_is_limited_by_our_timeout_and_its_error_shows_the_cause() {
+    if !Path::new("/usr/sbin/fence_sbd").exists() {
+        return lab::machine_lacks("a_real_agent_is_limited_by_our_timeout", "fence-agents");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let error =
+        async |options| real_fence_sbd(folder.path(), options).switch_off().await.unwrap_err().to_string();
+    // The node never shows as off. Without pauses, the agent's own limit of 30 polls would end it at once.
+    let unlimited = error("devices=/dev/null\nstonith_status_sleep=0\npcmk_off_timeout=2").await;
+    assert!(unlimited.contains("`off` timed out"), "{unlimited}");
+    let limited = error("devices=/dev/null\nstonith_status_sleep=0\npower-timeout=9").await;
+    assert!(limited.contains("Timed out waiting to power OFF"), "{limited}");
+    let incomplete = error("").await;
+    assert!(incomplete.contains("No SBD devices specified"), "{incomplete}");
 }

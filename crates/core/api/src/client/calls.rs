@@ -168,6 +168,17 @@ impl Client {
         self.ask(Ask::act(format!("{}/{name}/{verb}", paths::NODES), CLUSTER_MAX)).await
     }
 
+    /// Drains a node, fences it, verifies its reboot and resumes it.
+    pub async fn fence_node(
+        &self,
+        name: &NodeName,
+        request: &crate::FenceRequest,
+    ) -> Result<Changed, ClientError> {
+        // The node enforces the timeout of each step. This one allows for the longest drain, fence and boot.
+        let timeout = Duration::from_secs(2 * crate::FenceRequest::MAX_TIMEOUT_S);
+        self.ask(Ask::post(format!("{}/{name}/fence", paths::NODES), request, timeout)).await
+    }
+
     /// The groups, and what runs of them where.
     pub async fn groups(&self) -> Result<Vec<GroupShown>, ClientError> {
         self.ask(Ask::get(paths::GROUPS, READ_MAX)).await

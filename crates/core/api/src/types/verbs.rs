@@ -33,6 +33,24 @@ pub struct QuorumForce {
     pub fence: bool,
 }
 
+/// Drain a node, fence it, verify its reboot and resume it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FenceRequest {
+    /// The file of the fence device; absent: the node's first device.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<String>,
+    /// How many seconds the node may take to return, from 1 to 86400; absent: 900.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_s: Option<u64>,
+}
+
+impl FenceRequest {
+    /// The default of `timeout_s`.
+    pub const DEFAULT_TIMEOUT_S: u64 = 900;
+    /// The largest `timeout_s`.
+    pub const MAX_TIMEOUT_S: u64 = 86_400;
+}
+
 /// Give a place that runs no code the third vote of two nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ThirdVoteRequest {

@@ -264,9 +264,10 @@ catalogue! {
         /// the reason
         reason: String,
     } => "The agent {agent} switched node {node} off: {reason}. Its groups can start elsewhere."
-    cause: "The node was lost, and its groups would have waited for a person or for long; or a resource could not be \
-            stopped there, not even by force.",
-    remedy: "The node is switched on again by itself. `steadfast events --node` with its name shows what happened before.";
+    cause: "The node was lost, and its groups would have waited for a person or for long; a resource could not be \
+            stopped there, not even by force; or an administrator ran `steadfast node fence`.",
+    remedy: "The node is powered on again automatically, unless its device is set to leave it off. `steadfast events \
+             --node` with its name shows what happened before.";
 
     20919 FenceFailed "FENCE_FAILED" Critical {
         /// the node
@@ -287,6 +288,49 @@ catalogue! {
     cause: "The device, its network or its file cannot be used, or it switches another machine. Every node asks each \
             device every 5 minutes.",
     remedy: "Mend it before the node is lost: `steadfast status` shows the alarm until the device answers.";
+
+    20930 FenceDeferred "FENCE_DEFERRED" Warning {
+        /// the node
+        node: NodeName,
+        /// why it would be fenced
+        reason: String,
+    } => "Node {node} is not fenced although {reason}: no other node would start its groups."
+    cause: "The groups are in maintenance mode, are wanted offline, or have no other node that can run them.",
+    remedy: "The node is fenced as soon as another node would start one of them. `steadfast explain GROUP` shows what \
+             prevents that.";
+
+    20931 FenceDeviceDistrusted "FENCE_DEVICE_DISTRUSTED" Critical {
+        /// the node that it should switch off
+        node: NodeName,
+        /// the device's file
+        device: String,
+        /// the evidence
+        reason: String,
+    } => "The fence device {device} of {node} is no longer used: {reason}."
+    cause: "The device controls another outlet or machine, or only one of two power supplies. Another machine may have \
+            been power-cycled, and groups that were taken over may have run on two nodes.",
+    remedy: "Check the data of those groups. Correct the device's file on all nodes, then run `steadfast node fence NODE \
+             --device FILE`: a verified reboot restores the trust.";
+
+    20932 PowerOnFailed "POWER_ON_FAILED" Error {
+        /// the node
+        node: NodeName,
+        /// the device's file
+        device: String,
+        /// the agent's error
+        problem: String,
+    } => "Node {node} was fenced, and {device} failed to power it on again: {problem}."
+    cause: "The device became unreachable, or its account may only switch the power off.",
+    remedy: "Power the node on yourself. `steadfast status` shows an alarm until it is back.";
+
+    20933 FenceVerified "FENCE_VERIFIED" Information {
+        /// the node
+        node: NodeName,
+        /// the device's file
+        device: String,
+    } => "Node {node} has rebooted after it was fenced by {device}."
+    cause: "The node is back, and reports another boot than before the fence.",
+    remedy: "Nothing is wrong. If the device was distrusted, it is used again; `steadfast status` shows no alarm for it.";
 
     20921 StorageFenced "STORAGE_FENCED" Warning {
         /// the node

@@ -156,6 +156,13 @@ pub enum Command {
         /// The node.
         node: NodeId,
     },
+    /// Records something about the fence devices of a node. Since protocol 3.
+    UpdateFencing {
+        /// The node that the devices fence.
+        node: NodeId,
+        /// The change.
+        change: super::FencingChange,
+    },
     /// A member came back with other addresses, software or incarnation.
     UpdateNode {
         /// The node.
@@ -397,6 +404,7 @@ impl Command {
             | Self::SetVotePlace { .. }
             | Self::NumberVotePlace { .. }
             | Self::Sealed { .. } => 2,
+            Self::UpdateFencing { .. } => 3,
             Self::CreateToken { witness: true, .. } => 2,
             Self::ReportMeans { means, .. } if means.storage.is_some() || means.units.is_some() => 2,
             _ => 1,
@@ -415,6 +423,7 @@ impl Command {
             Self::SetVotePlace { .. } => "set the third vote",
             Self::NumberVotePlace { .. } => "number the third vote's record",
             Self::Confirm { .. } => "confirm a node",
+            Self::UpdateFencing { .. } => "record the state of fence devices",
             Self::UpdateNode { .. } => "update a node",
             Self::ReportTypes { .. } => "report how types stand",
             Self::Own { .. } => "give a group to a node",

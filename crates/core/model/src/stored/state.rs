@@ -67,6 +67,9 @@ pub struct ClusterState {
     /// Attributes of the whole cluster that agents keep, such as the name of a database's primary.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
+    /// The state of the fence devices, by the node that they fence. Since protocol 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fencing: BTreeMap<NodeId, super::FencingRecord>,
     /// Nothing is started, stopped or moved.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: bool,

@@ -2,6 +2,7 @@
 
 mod bundles;
 mod components;
+mod fencing;
 mod groups;
 mod guard;
 mod policies;
@@ -263,6 +264,7 @@ impl Samples for Command {
         ]
         .into_iter()
         .chain(groups::commands())
+        .chain(fencing::commands())
         .chain(components::commands())
         .chain([
             Self::IfUnchanged { revision: model::Revision(7), command: Box::new(Self::EndSessions {}) },
@@ -456,6 +458,7 @@ impl Samples for ClusterState {
             last_generation: Generation(9),
             owned_as_of: Revision(41),
             attributes: BTreeMap::from([("db.data_REPL_INFO".to_owned(), "n1".to_owned())]),
+            fencing: (1..).map(NodeId).zip(model::stored::FencingRecord::samples()).collect(),
             maintenance: true,
             longest_profile: Some(Profile::Patient),
             baselines: components::baselines(),

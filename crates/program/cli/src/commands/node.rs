@@ -55,6 +55,21 @@ pub(crate) enum Command {
         #[arg(value_name = "NODE")]
         name: NodeName,
     },
+    /// Test a fence device: drain its node, fence it, verify the reboot, and resume the node
+    ///
+    /// Run it on another node than NODE. The node loses its power without a shutdown. A device that does not reboot the
+    /// node is distrusted, and a verified reboot restores the trust. The operation continues if this command is interrupted.
+    Fence {
+        /// Its name
+        #[arg(value_name = "NODE")]
+        name: NodeName,
+        /// The file of the device to use, if not the node's first one
+        #[arg(long, value_name = "FILE")]
+        device: Option<model::AbsolutePath>,
+        /// How long the node may take to return
+        #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = super::duration)]
+        timeout: std::time::Duration,
+    },
     /// Remove a node from the cluster for good
     ///
     /// From then on it can neither vote nor act, and its certificate is refused for ever. To come
@@ -85,6 +100,14 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Resume { name, options } => return intend(&name, "resume", options, context).await,
         Command::ConfirmDown { name } => {
             let done = client.node_act(&name, "confirm-down").await?;
+            context.out.say(&format!("{} (revision {})", done.text, done.revision));
+        }
+        Command::Fence { name, device, timeout } => {
+            let (device, timeout_s) = (device.map(|path| path.to_string()), Some(timeout.as_secs()));
+            context
+                .out
+                .say(&format!("checking, draining and fencing {name}; this takes as long as its reboot"));
+            let done = client.fence_node(&name, &api::FenceRequest { device, timeout_s }).await?;
             context.out.say(&format!("{} (revision {})", done.text, done.revision));
         }
         Command::Evict { name } => {

@@ -37,6 +37,7 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
         nodes::pause,
         nodes::resume,
         nodes::confirm_down,
+        super::routes::fencing::fence_node,
         groups::list,
         groups::online,
         groups::offline,

@@ -11,6 +11,7 @@ pub mod console;
 pub mod credentials;
 pub mod events;
 mod execution;
+pub mod fencing;
 pub mod groups;
 pub mod nodes;
 pub mod notifications;
@@ -115,6 +116,7 @@ fn upkeep() -> Router<Arc<Node>> {
     Router::new()
         .route(paths::UPGRADE, get(restarts::programs).post(admin::upgrade))
         .route("/v1/nodes/{name}/restart", post(restarts::restart))
+        .route("/v1/nodes/{name}/fence", post(fencing::fence_node))
         .route(paths::ATTRIBUTES, get(attributes::list_attributes).post(attributes::set_attribute))
         .route("/v1/notify/{name}/test", post(notifications::test_notification))
 }
@@ -148,6 +150,7 @@ fn members() -> Router<Arc<Node>> {
         .route(peer_paths::PROPOSE, post(peers::propose))
         .route(peer_paths::PROGRAM, post(restarts::program_of_this_node))
         .route(peer_paths::RESTART, post(restarts::restart_this_node))
+        .route(peer_paths::PREPARE_FENCE, post(fencing::prepare_this_node))
         .route(peer_paths::TEST_NOTIFICATION, post(notifications::test_from_this_node))
         .route(peer_paths::HELLO, post(peers::hello))
         .route(peer_paths::MEMBERS, post(peers::members))

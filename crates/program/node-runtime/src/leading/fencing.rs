@@ -1,180 +1,199 @@
-//! Fencing, while this node leads: nodes whose groups would wait for a person are switched off, and the groups are free.
+//! Drives the state machine `execution::fencing`: supplies its inputs, and runs each operation in a task of its own.
 //!
-//! Two kinds of nodes are fenced: lost ones, and those on which a resource cannot be stopped. Leases and watchdogs go on
-//! meanwhile: a group that they free sooner is taken over sooner, and a device that fails delays nothing.
-//!
-//! * `devices`: whether the devices answer, asked before they are needed.
+//! * `power`: switching a node off and on with one device.
 //! * `storage`: devices that only cut a node off from its disks.
+//! * `devices`: the periodic check of the devices, and what is known about them.
+//! * `records`: the devices' state in the database, and the alarms that follow from it.
 //! * `target`: this node's part in its own devices.
+//! * `manual`: `steadfast node fence`.
 
 pub mod devices;
+pub mod manual;
+pub(crate) mod power;
+pub(crate) mod records;
 mod storage;
-mod stuck;
 pub mod target;
 
 use crate::node::Node;
-use crate::planning;
-use fencing::{Device, FenceError};
-use model::stored::{Actor, ClusterState, Command, NodeRecord};
-use model::{AbsolutePath, NodeId, NodeName};
+use crate::planning::{self, view};
+use execution::fencing::{Cause, Effect, Fencer, Operation, Outcome, POLL_INTERVAL, Target};
+use execution::fencing::{has_purpose, lost_cause, stop_failed_cause};
+use fencing::Device;
+use model::stored::{Actor, ClusterState, Command, FencingChange, NodeRecord};
+use model::{AbsolutePath, Incarnation, NodeId, NodeName};
 use node_data::clock;
-use planner::Takeover;
+use planner::Standing;
+use power::{AfterFence, PoweredOff};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::Instant;
-
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(200);
-
-/// A node has to be lost for so long before it is fenced.
-const SETTLED: Duration = Duration::from_secs(1);
-
-/// Before a node is fenced that could not be fenced.
-const AGAIN: Duration = Duration::from_secs(30);
-
-/// A wait that is longer is not waited for.
-const LONG_MS: u64 = 5_000;
-
-/// After a power cut nodes come back one after the other. One that was not heard of since this daemon began is fenced
-/// only after so long.
-const COLD_START: Duration = Duration::from_secs(300);
-
-/// A node that was switched off is not heard of any more after so long.
-const SILENT: Duration = Duration::from_secs(15);
-
-const LOST: &str = "it was lost";
+use tokio::task::JoinSet;
 
 /// The reason for which a storage fence cannot stand in for a power switch.
 pub(crate) const STORAGE_ONLY: &str =
     "it only cuts the node off from its storage; this needs a device that switches the power";
 
-/// Fences, for ever, while this node leads.
+/// Fences while this node leads. Never returns.
 pub async fn run(node: Arc<Node>) {
-    let began = Instant::now();
-    let (mut looked, mut due) = (Instant::now(), BTreeMap::new());
-    let mut stuck = stuck::Stuck::default();
+    let mut driver =
+        Driver { node, fencer: Fencer::default(), operations: JoinSet::new(), powered_off: BTreeMap::new() };
     loop {
-        clock::beat(LOOK).await;
-        // After a pause of this machine the others seem to be lost, until their next messages are read.
-        let paused = looked.elapsed() > 3 * LOOK;
-        looked = Instant::now();
-        if paused || !planning::leads(&node) || !node.leading.leases.is_known(&node) {
-            due.clear();
-            stuck = stuck::Stuck::default();
-            continue;
+        tokio::select! {
+            () = clock::beat(POLL_INTERVAL) => {}
+            Some(finished) = driver.operations.join_next() => match finished {
+                Ok((id, outcome, powered_off)) => {
+                    driver.powered_off.extend(powered_off.map(|powered_off| (id, powered_off)));
+                    driver.fencer.finish(id, outcome);
+                }
+                // The operation would never finish, so this part is restarted.
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => {}
+            },
         }
-        node.leading.fences.forget_failures(|id| node.is_up(id));
-        let state = node.state();
-        due.retain(|id, _| waits(&node, &state, *id));
-        for (id, record) in &state.nodes {
-            let was_there = node.last_seen(*id).is_some() || began.elapsed() > COLD_START;
-            if !state.has_fence(*id) || !was_there || !waits(&node, &state, *id) {
-                continue;
-            }
-            let due = due.entry(*id).or_insert_with(|| Instant::now() + SETTLED);
-            if *due <= Instant::now() {
-                fence(&node, &state, *id, record, LOST).await;
-                *due = Instant::now() + AGAIN;
-                looked = Instant::now();
-            }
+        driver.poll();
+    }
+}
+
+struct Driver {
+    node: Arc<Node>,
+    fencer: Fencer,
+    operations: JoinSet<(NodeId, Outcome, Option<PoweredOff>)>,
+    /// The nodes that are switched off and not yet on again.
+    powered_off: BTreeMap<NodeId, PoweredOff>,
+}
+
+impl Driver {
+    fn poll(&mut self) {
+        let Some(me) = self.node.id() else { return };
+        let state = self.node.state();
+        for (id, effect) in self.fencer.poll(clock::moment(), me, &targets(&self.node, &state)) {
+            self.carry_out(id, effect);
         }
-        if let Some((id, reason)) = stuck.due(&node, &state)
-            && let Some(record) = state.nodes.get(&id)
-        {
-            fence(&node, &state, id, record, &reason).await;
-            looked = Instant::now();
+        if self.node.leading.fences.set_obstacles(self.fencer.obstacles()) {
+            self.node.leading.plan_again();
+        }
+    }
+
+    fn carry_out(&mut self, id: NodeId, effect: Effect) {
+        let node = self.node.clone();
+        match effect {
+            Effect::Run(operation) => {
+                let is_power_on = matches!(operation, Operation::PowerOn(_));
+                let powered_off = is_power_on.then(|| self.powered_off.remove(&id)).flatten();
+                self.operations.spawn(async move {
+                    let (outcome, powered_off) = run_operation(&node, id, operation, powered_off).await;
+                    (id, outcome, powered_off)
+                });
+            }
+            Effect::HandOver(cause) => {
+                tokio::spawn(async move { node.hand_over(&cause.to_string()).await });
+            }
+            Effect::Deferred(cause) => {
+                if let Some(name) = execution::overview::name(&node.state(), id) {
+                    node.log.raise(events::FenceDeferred { node: name, reason: cause.to_string() });
+                }
+            }
+            Effect::Fenced(cause) => {
+                if let Some(powered_off) = self.powered_off.get(&id) {
+                    powered_off.log(&node, &cause.to_string());
+                    if let Some(change) = powered_off.change() {
+                        records::record_eventually(&node, id, change);
+                    }
+                }
+            }
+            Effect::StillRunning(device) => {
+                records::record_eventually(&node, id, FencingChange::StillRunning { device });
+            }
         }
     }
 }
 
-/// Whether a node is lost, and something that it had waits for a person, or for long.
-fn waits(node: &Node, state: &ClusterState, id: NodeId) -> bool {
-    let soon = clock::wall().unix_ms() + LONG_MS;
-    let mut had = state.groups.iter().filter(|(_, record)| record.copies.contains_key(&id));
-    !node.is_up(id)
-        && had.any(|(group, _)| match node.leading.leases.takeover(node, state, group, id) {
-            Takeover::Now => false,
-            Takeover::At(at) => at > soon,
-            Takeover::Never(_) => true,
-        })
+fn targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> {
+    let with_devices: Vec<_> = state.nodes.iter().filter(|(id, _)| state.has_fence(**id)).collect();
+    let leads = !with_devices.is_empty() && planning::leads(node) && node.leading.leases.is_known(node);
+    let reports = leads.then(|| node.leading.reports().0);
+    let target = |id: NodeId, record: &NodeRecord| Target {
+        devices: state.spec.fence(&record.name).to_vec(),
+        recorded: record.incarnation,
+        heard: heard_incarnation(node, id),
+        was_seen: node.is_up(id) || node.last_seen(id).is_some(),
+        cause: reports.as_ref().and_then(|reports| match is_lost(node, state, id) {
+            true => {
+                let takeover = |group: &_| node.leading.leases.takeover(node, state, group, id);
+                lost_cause(state, id, clock::wall().unix_ms(), takeover)
+            }
+            false => stop_failed_cause(reports.latest(id)?),
+        }),
+    };
+    with_devices.into_iter().map(|(id, record)| (*id, target(*id, record))).collect()
 }
 
-/// Switches a node off by the first device that can, frees what it had, and switches it on again.
-async fn fence(node: &Arc<Node>, state: &ClusterState, id: NodeId, record: &NodeRecord, reason: &str) {
-    let name = &record.name;
-    let failed = |problem: String| node.log.raise(events::FenceFailed { node: name.clone(), problem });
-    for path in state.spec.fence(name) {
-        if let Some(device) = storage::storage_device(path).await {
-            match storage::cut_off(node, id, name, &device).await {
-                Ok(()) => return,
-                Err(problem) => failed(format!("{path}: {problem}")),
-            }
-            continue;
-        }
-        let device = match switch_off(node, name, path).await {
-            Ok(device) => device,
-            Err(error) => {
-                failed(error.to_string());
-                continue;
-            }
-        };
-        if !falls_silent(node, id).await {
-            failed(format!(
-                "{path}: it says that the node is off, but the node answers; its outlet may be another one"
-            ));
-            continue;
-        }
-        let (agent, reason) = (device.agent().to_owned(), reason.to_owned());
-        node.log.raise(events::NodeFenced { node: name.clone(), agent, reason });
-        // If this daemon was stopped for a while, the node may be back and run something by now.
-        let ended = Command::ConfirmDown { node: name.clone(), incarnation: record.incarnation };
-        if let Err(problem) = node.write(Actor::Node(node.name().clone()), ended).await {
-            // It is off, and is found off at the next attempt.
-            tracing::warn!(%problem, node = %name, "what a fenced node had is not free yet");
-            return;
-        }
-        if let Err(error) = device.switch_on().await {
-            tracing::warn!(%error, node = %name, "a fenced node was not switched on again");
-        }
-        return;
+/// Whether the planner treats a node as lost.
+fn is_lost(node: &Node, state: &ClusterState, id: NodeId) -> bool {
+    state.nodes.get(&id).is_some_and(|record| view::standing(node, state, true, id, record) == Standing::Down)
+}
+
+/// The incarnation of a node that is heard now.
+fn heard_incarnation(node: &Node, id: NodeId) -> Option<Incarnation> {
+    if Some(id) == node.id() {
+        return Some(node.incarnation());
     }
-    node.leading.fences.note_failure(id);
-    node.leading.plan_again();
+    node.incarnations(|incarnations| incarnations.current(id)).filter(|_| node.is_up(id))
 }
 
-/// Switches a node off by one device. Returns that device once it has confirmed it.
-pub(crate) async fn switch_off(
+async fn run_operation(
+    node: &Arc<Node>,
+    id: NodeId,
+    operation: Operation,
+    powered_off: Option<PoweredOff>,
+) -> (Outcome, Option<PoweredOff>) {
+    let Some(name) = execution::overview::name(&node.state(), id) else { return (Outcome::Failed, None) };
+    let succeeded = match operation {
+        Operation::CheckPurpose(cause) => check_purpose(node.clone(), id, cause).await,
+        Operation::Fence(path) => {
+            return fence(node, id, &name, &path).await.unwrap_or_else(|problem| {
+                node.log.raise(events::FenceFailed { node: name, problem });
+                (Outcome::Failed, None)
+            });
+        }
+        Operation::ConfirmDown(incarnation) => confirm_down(node, name, incarnation).await,
+        Operation::PowerOn(_) => match powered_off {
+            Some(powered_off) => powered_off.restore_power(node).await.is_ok(),
+            None => false,
+        },
+    };
+    (if succeeded { Outcome::Succeeded } else { Outcome::Failed }, None)
+}
+
+/// Plans on another thread: in a large cluster that takes longer than a heartbeat may be late.
+async fn check_purpose(node: Arc<Node>, id: NodeId, cause: Cause) -> bool {
+    let checked = scheduling::run_below_real_time(move || {
+        let (reports, _) = node.leading.reports();
+        has_purpose(&node.state(), id, &cause, |state| view::view(&node, state, &reports))
+    });
+    checked.await.unwrap_or(false)
+}
+
+async fn fence(
     node: &Node,
-    target: &NodeName,
+    id: NodeId,
+    name: &NodeName,
     path: &AbsolutePath,
-) -> Result<Device, FenceError> {
-    let refused =
-        |problem: &str| FenceError::File { path: path.as_path().to_owned(), problem: problem.to_owned() };
-    if node.leading.fences.is_misplaced(path) {
-        return Err(refused(
-            "it said \"off\" while the node was up, so its outlet is another one; nothing was switched off",
-        ));
-    }
-    let device = Device::read(path.as_path())?;
-    if let Some(problem) = devices::missing_sbd(node, target, &device) {
-        return Err(refused(&problem));
-    }
+) -> Result<(Outcome, Option<PoweredOff>), String> {
+    let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
     if device.needs_unfencing().await {
-        return Err(refused(STORAGE_ONLY));
+        storage::cut_off(node, id, name, &device).await.map_err(|problem| format!("{path}: {problem}"))?;
+        return Ok((Outcome::StorageFenced, None));
     }
-    device.switch_off().await?;
-    Ok(device)
+    power::require_trust(node, id, path)?;
+    Ok((Outcome::Succeeded, Some(power::switch_off(node, id, path, device, AfterFence::Boot).await?)))
 }
 
-/// Waits until a node is not heard of any more. Returns whether that came.
-async fn falls_silent(node: &Node, id: NodeId) -> bool {
-    let until = Instant::now() + SILENT;
-    while node.is_up(id) {
-        if Instant::now() > until {
-            return false;
-        }
-        tokio::time::sleep(LOOK).await;
+/// Releases the groups of a node that is off, unless it has started another incarnation meanwhile.
+pub(crate) async fn confirm_down(node: &Node, name: NodeName, incarnation: Option<Incarnation>) -> bool {
+    let command = Command::ConfirmDown { node: name.clone(), incarnation };
+    let written = node.write(Actor::Node(node.name().clone()), command).await;
+    if let Err(problem) = &written {
+        tracing::warn!(%problem, node = %name, "the groups of a fenced node were not released");
     }
-    true
+    written.is_ok()
 }

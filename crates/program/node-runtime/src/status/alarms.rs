@@ -107,6 +107,7 @@ pub(super) fn alarms(
         alarms.extend(components(record));
     }
     alarms.extend(rollout(state));
+    alarms.extend(crate::leading::fencing::records::alarms(node, state));
     alarms
 }
 

@@ -2,11 +2,13 @@
 //!
 //! `membership::fence_vote` decides, and has the rules by which this is safe.
 
-use crate::leading::fencing::switch_off as ask_device;
+use crate::leading::fencing::power::{self, AfterFence, PoweredOff};
+use crate::leading::fencing::{confirm_down, devices, records};
 use crate::node::Node;
+use api::{Problem, ProblemKind};
 use fencing::Device;
-use membership::fence_vote::{FenceVote, Seen, Step};
-use model::stored::{Actor, ClusterState, Command, NodeRecord, VotePlace};
+use membership::fence_vote::{FenceVote, Patience, Seen, Step};
+use model::stored::{ClusterState, NodeRecord, VotePlace};
 use model::{NodeId, NodeName};
 use node_data::clock;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,8 +18,10 @@ use store::engine::{Role, Standing, first_vote_record};
 /// The text that stands for the fence devices where others name a place.
 pub(crate) const PLACE: &str = "fence";
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long this node may take to have a majority once it has the vote.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Whether fence devices have the third vote.
 pub(crate) fn is_fence(place: &VotePlace) -> bool {
@@ -31,6 +35,17 @@ pub struct SharedVote(Mutex<FenceVote>);
 impl SharedVote {
     pub(super) fn lock(&self) -> MutexGuard<'_, FenceVote> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether this node has the vote, because the other one is off.
+    pub(super) fn is_held(&self) -> bool {
+        self.lock().record().is_some()
+    }
+
+    async fn until_held(&self) {
+        while !self.is_held() {
+            clock::beat(POLL_INTERVAL).await;
+        }
     }
 
     pub(super) fn read(&self) -> Result<Option<Vec<u8>>, String> {
@@ -66,12 +81,56 @@ fn seen(node: &Node, state: &ClusterState, standing: &Standing, voter: NodeId, o
     }
 }
 
-/// Switches the other node off when its vote is needed, and on again once this node votes alone, for ever.
+/// The waits of node `id`, which depend on the devices with which the other node would switch it off.
+fn patience(node: &Node, state: &ClusterState, id: NodeId) -> Patience {
+    Patience::for_devices(node.leading.fences.total_timeout(state, id))
+}
+
+/// Why the fence devices could not decide if a node were lost.
+pub(super) fn problem(node: &Node, state: &ClusterState) -> Option<String> {
+    let (id, record) =
+        state.nodes.iter().find(|(id, _)| node.leading.fences.first_usable(state, **id).is_none())?;
+    Some(format!("{} has no {}fence device", record.name, if state.has_fence(*id) { "usable " } else { "" }))
+}
+
+/// What the loss of one of two nodes does to the groups on the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Interruption {
+    /// They stop until the lost node is switched off. The times do not include their own start.
+    UntilFenced {
+        /// With the duration of the device's last fence, if it was ever used.
+        expected: Option<Duration>,
+        /// With the timeouts of the devices.
+        at_most: Duration,
+    },
+    /// They stop until `steadfast node confirm-down`, because the lost node has no usable device.
+    UntilConfirmed,
+}
+
+/// The interruption of the survivor's groups if `lost` were lost now. `None` unless the survivor would need the vote of the
+/// fence devices. The groups of the lost node start at the end of the same interruption.
+#[must_use]
+pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
+    let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place) && state.nodes.len() == 2)?;
+    let standing = node.standing().filter(|it| it.voters.contains(&voter) && it.voters.contains(&lost))?;
+    let survivor = *state.nodes.keys().find(|id| **id != lost)?;
+    let Some(device) = node.leading.fences.first_usable(state, lost) else {
+        return Some(Interruption::UntilConfirmed);
+    };
+    let (patience, survivor_leads) = (patience(node, state, survivor), standing.leader == Some(survivor));
+    let with = |device_time| patience.interruption(&node.timers(), survivor_leads, device_time);
+    Some(Interruption::UntilFenced {
+        expected: device.last_duration_ms.map(Duration::from_millis).map(with),
+        at_most: with(node.leading.fences.total_timeout(state, lost)),
+    })
+}
+
+/// Switches the other node off when its vote is needed, and on again once this node votes alone. Never returns.
 pub async fn run(node: Arc<Node>) {
     let vote = &node.third_vote.places.fence;
-    let mut device = None;
+    let mut powered_off: Option<PoweredOff> = None;
     loop {
-        clock::beat(LOOK).await;
+        clock::beat(POLL_INTERVAL).await;
         let Some(engine) = node.engine() else { continue };
         let state = engine.state();
         let place = state.vote_place().filter(|(_, place)| is_fence(place));
@@ -80,55 +139,91 @@ pub async fn run(node: Arc<Node>) {
             continue;
         };
         // Whether a node is up depends on the vote, so the vote is not locked yet.
-        let seen = seen(&node, &state, &engine.standing(), voter, other);
+        let standing = engine.standing();
+        let (seen, patience) =
+            (seen(&node, &state, &standing, voter, other), patience(&node, &state, standing.node));
+        vote.lock().set_patience(patience);
         let step = vote.lock().step(&seen);
         match step {
             Step::Wait => {}
             Step::SwitchOff(attempt) => {
-                device = switch_off(&node, &state, &record.name).await;
-                let first = device.as_ref().map(|_| first_vote_record(place));
+                powered_off = tokio::select! {
+                    powered_off = fence(&node, &state, other, AfterFence::Boot) => powered_off,
+                    // An administrator has confirmed the node as down. The agent must not hit it after its return.
+                    () = vote.until_held() => None,
+                };
+                let first = powered_off.as_ref().map(|_| first_vote_record(place));
                 vote.lock().finish(clock::moment(), attempt, first);
             }
             Step::SwitchOn => {
-                if free(&node, record).await {
+                if confirm_down(&node, record.name.clone(), record.incarnation).await {
                     vote.lock().end();
-                    switch_on(device.take(), &record.name).await;
                 }
             }
+        }
+        // The vote has ended: this node votes alone, or the other one was heard and the fence does not count.
+        if let Some(powered_off) = powered_off.take_if(|_| !vote.is_held()) {
+            tokio::spawn(restore_power(node.clone(), other, powered_off));
         }
     }
 }
 
-/// Switches a node off by the first of its devices that can. Returns that one.
-pub(crate) async fn switch_off(node: &Node, state: &ClusterState, name: &NodeName) -> Option<Device> {
+async fn restore_power(node: Arc<Node>, id: NodeId, powered_off: PoweredOff) {
+    // A node that was heard just before it lost power must not count as having outlived the fence.
+    devices::is_still_heard(&node, id).await;
+    if let Some(change) = powered_off.change() {
+        records::record_eventually(&node, id, change);
+    }
+    // A failure has raised an alarm.
+    let _ = powered_off.restore_power(&node).await;
+}
+
+/// Switches a node off by the first of its devices that can, and leaves it off.
+pub(crate) async fn switch_off(node: &Node, state: &ClusterState, name: &NodeName) -> Option<PoweredOff> {
+    fence(node, state, state.node_named(name)?.0, AfterFence::Off).await
+}
+
+async fn fence(node: &Node, state: &ClusterState, id: NodeId, after: AfterFence) -> Option<PoweredOff> {
+    let name = &state.nodes.get(&id)?.name;
     for path in state.spec.fence(name) {
-        match ask_device(node, name, path).await {
-            Ok(device) => {
-                let (agent, reason) = (device.agent().to_owned(), "it was lost".to_owned());
-                node.log.raise(events::NodeFenced { node: name.clone(), agent, reason });
-                return Some(device);
+        let attempt = async {
+            power::require_trust(node, id, path)?;
+            let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
+            power::switch_off(node, id, path, device, after).await
+        };
+        match attempt.await {
+            Ok(powered_off) => {
+                powered_off.log(node, "it was lost");
+                return Some(powered_off);
             }
-            Err(error) => {
-                node.log.raise(events::FenceFailed { node: name.clone(), problem: error.to_string() });
-            }
+            Err(problem) => node.log.raise(events::FenceFailed { node: name.clone(), problem }),
         }
     }
     None
 }
 
-/// Frees the groups of a node that is off. Returns whether they are free.
-async fn free(node: &Node, record: &NodeRecord) -> bool {
-    let ended = Command::ConfirmDown { node: record.name.clone(), incarnation: record.incarnation };
-    let written = node.write(Actor::Node(node.name().clone()), ended).await;
-    if let Err(problem) = &written {
-        tracing::warn!(%problem, node = %record.name, "what a fenced node had is not free yet; it is tried again");
+/// Gives this node the vote of the fence devices if it needs it, because an administrator confirms that `name` is off.
+///
+/// # Errors
+/// [`Problem`]: this node may lack changes that the other one has made alone.
+pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
+    let state = node.state();
+    let place = state.vote_place().filter(|(_, place)| is_fence(place) && !node.quorum().has);
+    let other = other_node(node, &state).filter(|(_, record)| record.name == *name);
+    let (Some((voter, place)), Some((other, _)), Some(standing)) = (place, other, node.standing()) else {
+        return Ok(());
+    };
+    let seen = seen(node, &state, &standing, voter, other);
+    if !node.third_vote.places.fence.lock().confirm_off(&seen, first_vote_record(place)) {
+        let text = format!("{} cannot continue alone: it may lack changes that only {name} has", node.name());
+        let next =
+            format!("start {name}; or, if it is lost permanently: steadfast quorum force --lost {name}");
+        return Err(Problem::new(ProblemKind::NoQuorum, text).next(next));
     }
-    written.is_ok()
-}
-
-async fn switch_on(device: Option<Device>, name: &NodeName) {
-    let Some(device) = device else { return };
-    if let Err(error) = device.switch_on().await {
-        tracing::warn!(%error, node = %name, "a fenced node was not switched on again");
+    // The caller's write reports a majority that is still missing.
+    let deadline = tokio::time::Instant::now() + QUORUM_TIMEOUT;
+    while !node.quorum().has && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
+    Ok(())
 }

@@ -23,12 +23,12 @@ esac
 const LIAR: &str = "#!/bin/sh\nexit 0\n";
 
 /// What the group runs has neither a gate nor a watchdog.
-const FILE: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n3\"\nfence = [\"/root/liar\", \"/root/plug\"]\n\
+pub(super) const FILE: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n3\"\nfence = [\"/root/liar\", \"/root/plug\"]\n\
                     [[group]]\nname = \"web\"\npreferred_owners = [\"n3\"]\n[[group.resource]]\nname = \"app\"\n\
                     type = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\nexclusive = \"process\"\n";
 
 /// Three nodes with the agents; only those that `have_files` know the devices.
-fn with_devices(cluster: &Cluster, have_files: bool) {
+pub(super) fn with_devices(cluster: &Cluster, have_files: bool) {
     for node in cluster.nodes() {
         for (agent, script) in [("fence_lab", AGENT), ("fence_liar", LIAR)] {
             node.write_file(&format!("/usr/sbin/{agent}"), script);
@@ -44,7 +44,7 @@ fn with_devices(cluster: &Cluster, have_files: bool) {
 }
 
 /// The group is on n3, whose daemon and monitor stand still while it goes on.
-fn stalled<'c>(cluster: &'c Cluster, file: &str) -> [Node<'c>; 3] {
+pub(super) fn stalled<'c>(cluster: &'c Cluster, file: &str) -> [Node<'c>; 3] {
     let [n1, n2, n3] = cluster.all();
     n1.apply(file).ok();
     wait_for("n3 has it", || online_on(n1, "web").filter(|owner| owner == "n3"));
@@ -54,7 +54,7 @@ fn stalled<'c>(cluster: &'c Cluster, file: &str) -> [Node<'c>; 3] {
     [n1, n2, n3]
 }
 
-fn has(node: Node<'_>, file: &str) -> bool {
+pub(super) fn has(node: Node<'_>, file: &str) -> bool {
     node.within(|| std::path::Path::new(file).exists())
 }
 
@@ -170,7 +170,7 @@ fn a_node_on_which_a_resource_cannot_be_stopped_is_switched_off() {
 }
 
 /// Two nodes that nobody else votes with, each with a device.
-const PAIR: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n1\"\nfence = [\"/root/plug\"]\n[[node]]\n\
+pub(super) const PAIR: &str = "[cluster]\nname = \"shop\"\n[[node]]\nname = \"n1\"\nfence = [\"/root/plug\"]\n[[node]]\n\
                     name = \"n2\"\nfence = [\"/root/plug\"]\n[[group]]\nname = \"web\"\n[[group.resource]]\n\
                     name = \"app\"\ntype = \"process\"\ncommand = [\"/bin/sleep\", \"1000\"]\n\
                     exclusive = \"process\"\n";
@@ -192,6 +192,7 @@ fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
     let cluster = formed!(2);
     let [leader, other] = fenced_pair(&cluster);
     wait_for("it runs somewhere", || online_on(leader, "web"));
+    leader.run(&format!("node fence {}", other.name())).refused(&["steadfast quorum clear"]);
     other.host().kill().unwrap();
     eventually("the device is asked", || has(leader, "/root/wanted"));
     assert!(!leader.status().quorum.has, "it goes on before the other node is off");
@@ -207,6 +208,33 @@ fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
 }
 
 #[test]
+fn an_administrator_can_confirm_the_other_node_as_down_while_its_device_hangs() {
+    let cluster = formed!(2);
+    let [leader, other] = fenced_pair(&cluster);
+    wait_for("it runs somewhere", || online_on(leader, "web"));
+    other.host().kill().unwrap();
+    eventually("the device is asked", || has(leader, "/root/wanted"));
+    leader.ok(&format!("node confirm-down {}", other.name()));
+    wait_for("it runs here", || online_on(leader, "web").filter(|owner| owner == leader.name()));
+    boot(other);
+    leader.until("three votes again", three_votes);
+    other.until("three votes again", three_votes);
+    eventually("its new incarnation is recorded", || {
+        let nodes =
+            other.look(api::paths::UPGRADE).map(|text| serde_json::from_str::<Vec<api::NodeProgram>>(&text));
+        nodes.is_some_and(|nodes| nodes.unwrap().iter().all(|node| node.ready))
+    });
+
+    // The follower does not have to wait for its turn either.
+    leader.host().kill().unwrap();
+    other.until("it misses the leader", |status| {
+        status.quorum.missing.iter().any(|name| name == leader.name())
+    });
+    other.ok(&format!("node confirm-down {}", leader.name()));
+    wait_for("it runs there", || online_on(other, "web").filter(|owner| owner == other.name()));
+}
+
+#[test]
 fn after_a_power_cut_a_node_alone_waits_for_the_other_and_fences_nothing() {
     let cluster = formed!(2);
     let [leader, other] = fenced_pair(&cluster);
@@ -217,6 +245,7 @@ fn after_a_power_cut_a_node_alone_waits_for_the_other_and_fences_nothing() {
     for _ in 0..50 {
         assert!(!leader.status().quorum.has && !has(leader, "/root/wanted"));
     }
+    leader.run(&format!("node confirm-down {}", other.name())).refused(&["may lack changes", "quorum force"]);
     boot(other);
     leader.until("three votes again", three_votes);
 }
@@ -241,9 +270,10 @@ fn a_confirmed_fence_lets_the_quorum_be_forced_and_the_node_stays_off() {
 }
 
 /// Stands in for a disk with registrations. Each node has its own copy of the key, which the test keeps in step.
+/// As with `fence_scsi`, only `on` writes the file below `/run` that a node needs to fence another.
 const REGISTRATIONS: &str = r#"#!/bin/sh
 while read -r line; do case $line in action=*) action=${line#action=};; esac; done
-case $action in off) rm /root/key;; on) touch /root/key;; status) [ -e /root/key ] || exit 2;; esac
+case $action in off) rm /root/key;; on) touch /root/key /run/own-key;; status) [ -e /root/key ] || exit 2;; esac
 "#;
 
 /// Two nodes, of which n2 has the group and this agent as its device. The group's program notes a start without the key.
@@ -278,17 +308,28 @@ fn a_node_is_cut_off_from_its_storage_and_unfences_itself_before_it_starts_a_gro
     cluster.settled(&[n1, n2]);
     n1.ok("group move web --to n2");
     assert!(has(n2, "/root/key") && !has(n2, "/root/early"));
+
+    n2.within(|| std::fs::remove_file("/run/own-key")).unwrap();
+    n2.write_file("/root/plug", "agent=fence_scsi\ndevices=/dev/a,/dev/b\n");
+    // A start of a resource notices the change at once.
+    n1.ok("group move web --to n1");
+    n1.ok("group move web --to n2");
+    eventually("`on` runs after a change of the file", || has(n2, "/run/own-key"));
+    n2.host().kill().unwrap();
+    boot(n2);
+    eventually("`on` runs after a boot, although the key is registered", || has(n2, "/run/own-key"));
 }
 
 #[test]
 fn fence_sbd_is_used_only_while_sbd_runs_on_the_target() {
     let cluster = formed!(2);
     let [n1, n2] = with_stand_in(&cluster, "fence_sbd");
-    let refused =
-        n1.until("an alarm", |it| it.alarms.iter().any(|alarm| alarm.text.contains("sbd runs on n2")));
+    let is_refused =
+        |status: &api::Status| status.alarms.iter().any(|alarm| alarm.text.contains("sbd runs on n2"));
+    n1.until("an alarm", is_refused);
     let sbd = "cp /bin/sleep /root/sbd; echo $$ >/run/sbd.pid; exec /root/sbd 1000";
     n2.host().command("sh").args(["-c", sbd]).start_daemon("sbd").unwrap();
-    n1.until("n2 has reported it", |status| status.revision > refused.revision);
+    n1.until("n2 has reported it", |status| !is_refused(status));
     n2.host().kill().unwrap();
     assert!(n1.tells(events::NodeFenced::ENTRY).text.contains("fence_sbd"));
 }

@@ -28,6 +28,7 @@ mod evict;
 mod exclusive_things;
 mod failover;
 mod failover_badly;
+mod fence_trust;
 mod fencing;
 mod forecast;
 mod form_and_join;

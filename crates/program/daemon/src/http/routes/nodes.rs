@@ -98,6 +98,7 @@ pub async fn confirm_down(
         let next = format!("steadfast node drain {target}");
         return Err(Problem::new(ProblemKind::Conflict, text).next(next).into());
     }
+    node_runtime::third_vote::fence_vote::confirm_off(&node, &target).await?;
     let text = format!("node {target} is confirmed to be down; what it had is free");
     let written = node.write(actor, Command::ConfirmDown { node: target, incarnation: None }).await?;
     Ok(Json(Changed { revision: written.revision.0, text }))

@@ -86,7 +86,7 @@ fn conflict(text: String) -> Problem {
 }
 
 /// All nodes are up and have caught up, and no group or rollout is under way.
-async fn require_rest(node: &Arc<Node>) -> Result<(), Problem> {
+pub(super) async fn require_rest(node: &Arc<Node>) -> Result<(), Problem> {
     let (state, programs) = (node.state(), all_programs(node).await);
     let not_yet = |text: String| Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"));
     for (id, member) in &state.nodes {
@@ -116,7 +116,7 @@ async fn require_rest(node: &Arc<Node>) -> Result<(), Problem> {
 }
 
 /// Another node is ready for each group of `target`, and for each of its primaries.
-async fn require_successors(node: &Node, target: &NodeName) -> Result<(), Problem> {
+pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result<(), Problem> {
     let (inputs, name) = (super::plan::leader_inputs(node).await, target.clone());
     let (mut kept, mut without_replica) = (Vec::new(), Vec::new());
     for (group, known) in &inputs.view.groups {

@@ -1,59 +1,82 @@
-//! Whether the fence devices can be relied on: every node asks each of them now and then, so that a dead one, or one that
-//! switches another machine, is known before it is needed.
+//! Whether the fence devices can be relied on. Every node checks the devices of all other nodes periodically, so that a dead
+//! one, or one that switches another machine, is known before it is needed.
 
+use super::records;
 use crate::node::Node;
+use execution::fencing::{Obstacle, POLL_INTERVAL};
 use fencing::{Device, Power};
-use model::stored::ClusterState;
+use model::stored::{
+    ClusterState, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord, NodeRecord,
+};
 use model::{AbsolutePath, NodeId, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Between two questions to a device.
-const CHECK: Duration = Duration::from_secs(300);
+const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The same while one of them cannot be relied on, so that the alarm ends soon after the cause.
-const CHECK_AGAIN: Duration = Duration::from_secs(30);
+/// The interval while a check fails, so that the alarm clears soon after its cause.
+const FAILED_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// After a start or a change of the devices: by then the other nodes are heard, and have unfenced themselves.
-const FIRST_CHECK: Duration = Duration::from_secs(4);
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(4);
+
+const WRONG_OUTLET: &str =
+    "it says that the node is off, but the node answers; its outlet may be another one";
+
+/// The node that a device fences, and the device's file. Nodes may use the same path for different devices.
+type DeviceKey = (NodeId, AbsolutePath);
 
 /// The state of the fence devices.
 #[derive(Debug, Default)]
 pub struct Fences(Mutex<Known>);
 
 #[derive(Debug, Default)]
-struct Known {
-    /// The nodes that could not be fenced.
-    failed: BTreeSet<NodeId>,
-    /// The devices that cannot be relied on, with their nodes and the reasons.
-    unusable: BTreeMap<AbsolutePath, (NodeName, String)>,
-    /// The devices that have said "off" of a node that answered: they switch another machine.
-    misplaced: BTreeSet<AbsolutePath>,
+pub(super) struct Known {
+    obstacles: BTreeMap<NodeId, Obstacle>,
+    /// The devices whose last check by this node failed, with the names of their nodes and the reasons.
+    unusable: BTreeMap<DeviceKey, (NodeName, String)>,
+    /// The devices that showed "off" while their node was up, until they show "on".
+    misplaced: BTreeSet<DeviceKey>,
     /// The nodes whose devices all lose their power together with the node.
     sharing_power: BTreeSet<NodeName>,
+    /// The nodes that are down. Their recorded checks do not count.
+    pub(super) down: BTreeSet<NodeId>,
+    /// Stands in for [`ClusterState::fencing`] below protocol 3.
+    pub(super) records: BTreeMap<NodeId, FencingRecord>,
 }
 
 impl Fences {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a lost node is about to be fenced, as far as nothing has failed yet.
+    /// Whether a lost node is about to be fenced: no attempt has failed yet, and the fence is not known to lack a purpose.
     pub fn will_fence(&self, state: &ClusterState, id: NodeId) -> bool {
-        state.has_fence(id) && !self.known().failed.contains(&id)
+        state.has_fence(id) && !self.known().obstacles.contains_key(&id)
     }
 
-    /// Whether a node has at least one device that is not known to be unusable, distrusted or failing.
+    /// Whether a node has at least one device that is not known to be unusable, distrusted or failing. From protocol 3 on,
+    /// this includes the checks of other nodes, and so this node's own devices.
     pub fn is_usable(&self, state: &ClusterState, id: NodeId) -> bool {
-        let Some(record) = state.nodes.get(&id) else { return false };
-        let known = self.known();
-        let is_usable = |path| !known.unusable.contains_key(path) && !known.misplaced.contains(path);
-        !known.failed.contains(&id) && state.spec.fence(&record.name).iter().any(is_usable)
+        let has_failed = self.known().obstacles.get(&id) == Some(&Obstacle::DevicesFailed);
+        !has_failed && self.first_usable(state, id).is_some()
     }
 
-    /// The devices that cannot be relied on: each with its node and the reason.
+    /// The record of the first device of a node that has no known problem.
+    pub(crate) fn first_usable(&self, state: &ClusterState, id: NodeId) -> Option<FenceDeviceRecord> {
+        state.spec.fence(&state.nodes.get(&id)?.name).iter().find_map(|path| {
+            let device = self.device_record(state, id, path);
+            let (known, key) = (self.known(), (id, path.clone()));
+            let fails =
+                device.checks.iter().any(|(by, check)| check.problem.is_some() && !known.down.contains(by));
+            let fails_here = known.unusable.contains_key(&key) || known.misplaced.contains(&key);
+            (!fails && !fails_here && device.distrusted.is_none()).then_some(device)
+        })
+    }
+
+    /// The devices whose last check by this node failed: each with its node and the reason.
     pub fn unusable(&self) -> Vec<(NodeName, String)> {
         self.known().unusable.values().cloned().collect()
     }
@@ -63,99 +86,181 @@ impl Fences {
         self.known().sharing_power.iter().cloned().collect()
     }
 
-    /// Whether a device is known to switch another machine, so that its word is worth nothing once the node is lost.
-    pub(super) fn is_misplaced(&self, path: &AbsolutePath) -> bool {
-        self.known().misplaced.contains(path)
+    /// The longest time that all devices of a node can take, one after the other.
+    pub(crate) fn total_timeout(&self, state: &ClusterState, id: NodeId) -> Duration {
+        let paths = state.nodes.get(&id).map_or(&[][..], |record| state.spec.fence(&record.name));
+        let timeout = |path| {
+            let reported =
+                self.device_record(state, id, path).checks.into_values().filter_map(|it| it.timeout_ms).max();
+            reported.map_or(fencing::DEFAULT_TIMEOUT, Duration::from_millis)
+        };
+        paths.iter().map(timeout).sum()
     }
 
-    pub(super) fn note_failure(&self, id: NodeId) {
-        self.known().failed.insert(id);
+    pub(super) fn device_record(
+        &self,
+        state: &ClusterState,
+        id: NodeId,
+        path: &AbsolutePath,
+    ) -> FenceDeviceRecord {
+        let known = self.known();
+        let records = if state.speaks(3) { &state.fencing } else { &known.records };
+        records.get(&id).and_then(|record| record.devices.get(path)).cloned().unwrap_or_default()
     }
 
-    pub(super) fn forget_failures(&self, is_over: impl Fn(NodeId) -> bool) {
-        self.known().failed.retain(|id| !is_over(*id));
+    /// Why a device's confirmation that its node is off would prove nothing.
+    pub(super) fn distrust(&self, state: &ClusterState, id: NodeId, path: &AbsolutePath) -> Option<String> {
+        let is_misplaced = self.known().misplaced.contains(&(id, path.clone()));
+        let misplaced = is_misplaced.then(|| "it showed \"off\" while the node was up".to_owned());
+        self.device_record(state, id, path).distrusted.or(misplaced)
+    }
+
+    pub(super) fn has_failed_check(&self, id: NodeId, path: &AbsolutePath) -> bool {
+        self.known().unusable.contains_key(&(id, path.clone()))
+    }
+
+    /// Returns whether they have changed.
+    pub(super) fn set_obstacles(&self, obstacles: BTreeMap<NodeId, Obstacle>) -> bool {
+        let mut known = self.known();
+        std::mem::replace(&mut known.obstacles, obstacles) != known.obstacles
     }
 }
 
-/// Asks the devices of all other nodes, for ever.
+/// Checks the devices of all other nodes: periodically, and soon after a change that may affect the result. Never returns.
 pub async fn check(node: Arc<Node>) {
+    let sbd =
+        |state: &ClusterState| state.nodes.iter().map(|(id, it)| (*id, it.means.sbd)).collect::<Vec<_>>();
     loop {
-        tokio::time::sleep(FIRST_CHECK).await;
-        let checked = node.state().spec.clone();
-        check_once(&node).await;
-        let is_well = node.leading.fences.known().unusable.is_empty();
-        let due = Instant::now() + if is_well { CHECK } else { CHECK_AGAIN } - FIRST_CHECK;
-        while Instant::now() < due && node.state().spec.nodes == checked.nodes {
+        tokio::time::sleep(FIRST_CHECK_DELAY).await;
+        let (checked, mut down) = (node.state(), node.leading.fences.known().down.clone());
+        let interval = if check_all(&node, &checked).await { CHECK_INTERVAL } else { FAILED_CHECK_INTERVAL };
+        let due = Instant::now() + interval - FIRST_CHECK_DELAY;
+        while Instant::now() < due {
+            let (state, down_now) = (node.state(), node.leading.fences.known().down.clone());
+            let is_changed = state.spec.nodes != checked.spec.nodes || state.version() != checked.version();
+            // Not when a node goes down: some devices accept only one session, which the fence needs.
+            if is_changed || sbd(&state) != sbd(&checked) || !down.is_subset(&down_now) {
+                break;
+            }
+            down = down_now;
             node_data::clock::beat(Duration::from_secs(1)).await;
         }
     }
 }
 
-async fn check_once(node: &Node) {
-    let spec = node.state().spec.clone();
-    let (mut unusable, mut sharing_power) = (BTreeMap::new(), BTreeSet::new());
-    for of in spec.nodes.iter().filter(|of| of.name != *node.name() && !of.fence.is_empty()) {
-        let (mut is_independent, mut shares_power) = (false, false);
-        for path in &of.fence {
-            match ask(node, &of.name, path).await {
-                Ok(device) if device.shares_power() => shares_power = true,
-                Ok(_) => is_independent = true,
-                Err(problem) => drop(unusable.insert(path.clone(), (of.name.clone(), problem))),
-            }
+/// Returns whether all checks have passed and are recorded.
+async fn check_all(node: &Node, state: &ClusterState) -> bool {
+    let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
+    let checks = others.map(|(id, record)| async move {
+        let (mut is_well, mut shares_power) = (true, Vec::new());
+        for path in state.spec.fence(&record.name) {
+            let device = Device::read(path.as_path()).await.map_err(|error| error.to_string());
+            let timeout_ms = device.as_ref().ok().and_then(|it| u64::try_from(it.timeout().as_millis()).ok());
+            let checked = async { check_device(node, *id, path, device?).await }.await;
+            shares_power.extend(checked.as_ref().map(Device::shares_power));
+            is_well &= checked.is_ok();
+            is_well &=
+                note_check(node, *id, path, FenceDeviceCheck { timeout_ms, problem: checked.err() }).await;
         }
-        if shares_power && !is_independent {
-            sharing_power.insert(of.name.clone());
-        }
-    }
-    let before = {
-        let mut known = node.leading.fences.known();
-        known.sharing_power = sharing_power;
-        std::mem::replace(&mut known.unusable, unusable.clone())
-    };
-    for (path, (of, problem)) in unusable {
-        if !before.contains_key(&path) {
-            node.log.raise(events::FenceDeviceUnusable { node: of, problem });
-        }
-    }
+        let is_dependent = !shares_power.is_empty() && shares_power.iter().all(|shares| *shares);
+        (is_well, is_dependent.then(|| record.name.clone()))
+    });
+    let results = futures::future::join_all(checks).await;
+    let mut known = node.leading.fences.known();
+    known.unusable.retain(|(id, path), (name, _)| {
+        state.nodes.contains_key(id) && state.spec.fence(name).contains(path)
+    });
+    known.sharing_power = results.iter().filter_map(|(_, name)| name.clone()).collect();
+    results.iter().all(|(is_well, _)| *is_well)
 }
 
-/// Asks a device for the power of its node. One that says "off" of a node that answers switches another machine.
+/// Notes the result of a check here and in the database. Returns whether the database has it.
+pub(super) async fn note_check(
+    node: &Node,
+    id: NodeId,
+    path: &AbsolutePath,
+    check: FenceDeviceCheck,
+) -> bool {
+    let (state, fences, key) = (node.state(), &node.leading.fences, (id, path.clone()));
+    let (Some(me), Some(record)) = (node.id(), state.nodes.get(&id)) else { return false };
+    match check.problem.clone() {
+        None => drop(fences.known().unusable.remove(&key)),
+        Some(problem) => {
+            let before = fences.known().unusable.insert(key, (record.name.clone(), problem.clone()));
+            if before.is_none() {
+                node.log.raise(events::FenceDeviceUnusable { node: record.name.clone(), problem });
+            }
+        }
+    }
+    // The messages of agents contain the time, which is no reason for a write.
+    let essence = |check: &FenceDeviceCheck| {
+        (check.timeout_ms, check.problem.as_ref().map(|text| text.replace(|c: char| c.is_ascii_digit(), "")))
+    };
+    let recorded = fences.device_record(&state, id, path).checks.remove(&me).unwrap_or_default();
+    essence(&recorded) == essence(&check)
+        || records::record(node, id, FencingChange::Checked { device: path.clone(), by: me, check })
+            .await
+            .is_ok()
+}
+
+/// Reads and checks a device of the node `of`.
 pub(crate) async fn ask(node: &Node, of: &NodeName, path: &AbsolutePath) -> Result<Device, String> {
-    let device = Device::read(path.as_path()).map_err(|error| error.to_string())?;
-    let is_up = || node.state().node_named(of).is_some_and(|(id, _)| node.is_up(id));
-    let was_up = is_up();
-    if let Some(problem) = missing_sbd(node, of, &device) {
+    let id = node.state().node_named(of).map(|(id, _)| id).ok_or_else(|| format!("{of} is not a member"))?;
+    let device = Device::read(path.as_path()).await.map_err(|error| error.to_string())?;
+    check_device(node, id, path, device).await
+}
+
+/// Queries the power state. A device that shows "off" for a node that keeps sending heartbeats switches another machine.
+async fn check_device(
+    node: &Node,
+    id: NodeId,
+    path: &AbsolutePath,
+    device: Device,
+) -> Result<Device, String> {
+    let (state, was_up, key) = (node.state(), node.is_up(id), (id, path.clone()));
+    if let Some(problem) = state.nodes.get(&id).and_then(|record| missing_sbd(record, &device)) {
         return Err(format!("{path}: {problem}"));
     }
-    let needs_unfencing = device.needs_unfencing().await;
     let options = device.check_options().await;
-    match device.power().await {
-        Ok(Power::Off) if was_up && needs_unfencing => Err(format!(
+    // A misspelt option is the likelier cause of a failure.
+    let power = device
+        .power()
+        .await
+        .map_err(|error| format!("{path}: {}", options.clone().err().unwrap_or(error)))?;
+    if power == Power::On {
+        node.leading.fences.known().misplaced.remove(&key);
+    } else if was_up && device.needs_unfencing().await {
+        let of = node.book.name(id);
+        return Err(format!(
             "{path}: {of} is not registered with its storage; it needs this file too, to unfence itself"
-        )),
-        Ok(Power::Off) if was_up && is_up() => {
-            node.leading.fences.known().misplaced.insert(path.clone());
-            Err(format!(
-                "{path}: it says that the node is off, but the node answers; its outlet may be another one"
-            ))
-        }
-        Ok(power) => {
-            if power == Power::On {
-                node.leading.fences.known().misplaced.remove(path);
-            }
-            options.map(|()| device).map_err(|error| format!("{path}: {error}"))
-        }
-        // A misspelt option is the likelier cause.
-        Err(error) => Err(format!("{path}: {}", options.err().unwrap_or(error))),
+        ));
+    } else if was_up && is_still_heard(node, id).await {
+        node.leading.fences.known().misplaced.insert(key);
+        return Err(format!("{path}: {WRONG_OUTLET}"));
     }
+    options.map(|()| device).map_err(|error| format!("{path}: {error}"))
 }
 
-/// The reason for which `fence_sbd` cannot be used: it reports success although nobody reads its message.
-pub(super) fn missing_sbd(node: &Node, target: &NodeName, device: &Device) -> Option<String> {
-    let runs_sbd = node.state().node_named(target).is_some_and(|(_, record)| record.means.sbd);
-    (device.needs_sbd() && !runs_sbd).then(|| {
+/// Waits until a node counts as down, or has sent a heartbeat after this call. Returns whether it has sent one.
+pub(crate) async fn is_still_heard(node: &Node, id: NodeId) -> bool {
+    let started = Instant::now();
+    while node.is_up(id) {
+        // The margin is for a heartbeat that was in flight.
+        if node.last_seen(id).is_none_or(|age| age + POLL_INTERVAL < started.elapsed()) {
+            return true;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    false
+}
+
+/// The reason for which `fence_sbd` cannot be used: it reports success although nothing reads its message.
+pub(super) fn missing_sbd(target: &NodeRecord, device: &Device) -> Option<String> {
+    (device.needs_sbd() && !target.means.sbd).then(|| {
         format!(
-            "fence_sbd works only while sbd runs on {target}; start sbd there, with `-p {}`",
+            "fence_sbd works only while sbd runs on {}; start it there with `-p {}`, from a unit of its own \
+             (docs/fencing.md has one): sbd.service starts only with corosync",
+            target.name,
             super::target::SBD_PID_FILE
         )
     })

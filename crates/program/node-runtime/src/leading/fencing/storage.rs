@@ -3,33 +3,32 @@
 //! The node runs on, so the order matters:
 //!
 //! 1. Its ownerships are revoked, and its lease and its gates have ended.
-//! 2. The device says "on". A node unfences itself only after it has seen "off" under a valid lease (`target`), so no late
-//!    `on` of it can still be under way. A wrong key says "off", too.
+//! 2. The node has announced no `on` that it has not finished, and the device shows "on": a wrong key shows "off". An `on`
+//!    that the node announces later follows the revocation in the log, and waits until the revoked groups have stopped
+//!    (`target`). Below protocol 3 there are no announcements, and a node that shows "on" runs `on` only while it is idle.
 //! 3. The device cuts it off, and confirms that.
 //! 4. Exactly the ownerships of step 1 are released: the node may be back, and have new ones.
 
-use super::{LOOK, SILENT, STORAGE_ONLY};
+use super::{STORAGE_ONLY, is_lost};
 use crate::leading::lease::bound;
 use crate::node::Node;
+use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use fencing::{Device, Power};
 use lease::Wait;
 use lease::bound::Protection;
 use membership::timers::Timers;
 use model::desired::Exclusive;
 use model::stored::{Actor, ClusterState, Command, CopyRecord};
-use model::{AbsolutePath, Generation, GroupName, NodeId, NodeName};
+use model::{Generation, GroupName, NodeId, NodeName};
 use planner::Takeover;
 use tokio::time::Instant;
-
-/// The device in this file, if it fences storage.
-pub(super) async fn storage_device(path: &AbsolutePath) -> Option<Device> {
-    let device = Device::read(path.as_path()).ok()?;
-    device.needs_unfencing().await.then_some(device)
-}
 
 /// Cuts a lost node off from its storage, and frees its groups.
 pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &Device) -> Result<(), String> {
     let copies = expired_copies(node, id).await?;
+    if node.state().fencing.get(&id).is_some_and(|record| record.unfencing) {
+        return Err("the node was lost while it registered with its storage, and may still do so".to_owned());
+    }
     if device.power().await.map_err(|error| error.to_string())? == Power::Off {
         return Err(
             "the node is not registered with its storage, so removing its key would prove nothing".to_owned()
@@ -43,8 +42,8 @@ pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &D
 
 /// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
 async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Generation)>, String> {
-    let until = Instant::now() + SILENT + node.timers().lease * 3;
-    while !node.is_up(id) && Instant::now() < until {
+    let until = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
+    while is_lost(node, &node.state(), id) && Instant::now() < until {
         let state = node.state();
         let (mut copies, mut have_expired) = (Vec::new(), true);
         for (group, record) in &state.groups {
@@ -56,7 +55,7 @@ async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Gener
         if have_expired {
             return Ok(copies);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(format!("the node still has its groups, and {STORAGE_ONLY}"))
 }

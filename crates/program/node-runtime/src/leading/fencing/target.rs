@@ -1,89 +1,201 @@
 //! This node as the target of its own fence devices: it unfences itself, and reports whether `sbd` runs.
+//!
+//! A storage fence needs `on` also while it shows "on". The registration outlasts a reboot, but the agent's own copy of the
+//! key, without which this node cannot fence another, is below `/run`. And a disk that is added to the file is not
+//! registered. So `on` runs once for each start of the daemon and each change of the file. `storage` has the reason why
+//! that cannot undo a fence.
 
-use super::storage::storage_device;
+use super::{devices, records};
 use crate::node::Node;
 use crate::running::{now, with};
-use fencing::Power;
-use model::AbsolutePath;
+use fencing::{Device, Power};
+use model::stored::{FenceDeviceCheck, FencingChange};
+use model::{AbsolutePath, NodeId};
 use node_data::clock;
+use planner::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 /// The file that the unit of `sbd` names.
 pub(super) const SBD_PID_FILE: &str = "/run/sbd.pid";
 
-/// Between two looks at `sbd` and the list of devices. The answer of a device is good for as long.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval at which `sbd` and the list of devices are polled. The status of a device is cached for as long.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two questions to a storage fence while nothing is started.
-const CHECK: Duration = Duration::from_secs(30);
+/// The interval at which a storage fence is checked while no resource starts.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+
+/// A failure to unfence raises an alarm after this time. Shorter ones are normal while the daemon starts.
+const ALARM_DELAY: Duration = Duration::from_secs(15);
 
 /// How long unfencing waits for the resources of former ownerships to stop.
-const CLEAN_UP: Duration = Duration::from_secs(10);
+const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(10);
+
+const NOT_CLEAN: &str = "resources may be running here without a lease";
 
 /// The state of this node as a target.
 #[derive(Debug, Default)]
 pub struct FenceTarget {
     /// Whether `sbd` runs here.
     pub(crate) runs_sbd: AtomicBool,
-    /// When each storage fence last said "on". Locked while one is asked.
-    unfenced_at: tokio::sync::Mutex<BTreeMap<AbsolutePath, Instant>>,
+    /// By storage fence. Locked while an agent runs.
+    registrations: tokio::sync::Mutex<BTreeMap<AbsolutePath, Registration>>,
 }
 
-/// Keeps this node unfenced and its word on `sbd` true, for ever.
+/// A successful `on` in this incarnation.
+#[derive(Debug)]
+struct Registration {
+    /// The modification time of the device's file at that time.
+    modified: Option<SystemTime>,
+    /// When the device last showed "on".
+    checked_at: Instant,
+}
+
+/// A failure to unfence.
+#[derive(Debug)]
+enum UnfenceError {
+    /// This node has no access to its storage, so no resource may start.
+    Fenced(String),
+    /// It has access, but the `on` for this boot or this version of the file is outstanding.
+    Outdated(String),
+}
+
+/// Keeps this node unfenced, and its report on `sbd` true. Never returns.
 pub async fn maintain(node: Arc<Node>) {
-    let (mut checked, mut due) = (Vec::new(), Instant::now());
+    let (mut checked, mut due, mut failing_since) = (Vec::new(), Instant::now(), None);
     loop {
-        clock::beat(LOOK).await;
-        let devices = node.state().spec.fence(node.name()).to_vec();
-        node.running.fence_target.runs_sbd.store(!devices.is_empty() && runs_sbd(), Ordering::Relaxed);
-        if devices.is_empty() || !node.quorum().has {
-            due = Instant::now();
-        } else if devices != checked || due <= Instant::now() {
-            if let Err(problem) = unfence(&node).await {
-                tracing::warn!("{problem}");
-            }
-            (checked, due) = (devices, Instant::now() + CHECK);
-        }
-    }
-}
-
-fn runs_sbd() -> bool {
-    let pid = std::fs::read_to_string(SBD_PID_FILE).ok().and_then(|text| text.trim().parse::<u32>().ok());
-    let name = pid.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/comm")).ok());
-    name.is_some_and(|name| name.trim() == "sbd")
-}
-
-/// Runs `on` of each storage fence of this node that says "off". Called before every start of a resource.
-pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), String> {
-    let state = node.state();
-    for path in state.spec.fence(node.name()) {
-        let Some(device) = storage_device(path).await else { continue };
-        let failed = |why: &dyn std::fmt::Display| format!("this node was not unfenced by {path}: {why}");
-        let mut unfenced_at = node.running.fence_target.unfenced_at.lock().await;
-        if unfenced_at.get(path).is_some_and(|at| at.elapsed() < LOOK) {
+        clock::beat(POLL_INTERVAL).await;
+        let paths = node.state().spec.fence(node.name()).to_vec();
+        let runs_sbd = !paths.is_empty() && runs_sbd().await;
+        node.running.fence_target.runs_sbd.store(runs_sbd, Ordering::Relaxed);
+        let Some(me) = node.id().filter(|_| !paths.is_empty() && node.quorum().has) else {
+            (due, failing_since) = (Instant::now(), None);
+            continue;
+        };
+        if paths == checked && due > Instant::now() {
             continue;
         }
-        if device.power().await.map_err(|error| failed(&error))? == Power::Off {
-            wait_for_clean_up(node).await.map_err(|why| failed(&why))?;
-            device.switch_on().await.map_err(|error| failed(&error))?;
+        let mut has_failed = false;
+        for path in &paths {
+            let problem = unfence_by(&node, me, path).await.err().map(|error| error.describe(path));
+            has_failed |= problem.is_some();
+            if problem.is_none() || failing_since.is_some_and(|since: Instant| since.elapsed() > ALARM_DELAY)
+            {
+                devices::note_check(&node, me, path, FenceDeviceCheck { timeout_ms: None, problem }).await;
+            }
         }
-        unfenced_at.insert(path.clone(), Instant::now());
+        failing_since = has_failed.then(|| failing_since.unwrap_or_else(Instant::now));
+        (checked, due) = (paths, Instant::now() + if has_failed { RETRY_DELAY } else { CHECK_INTERVAL });
+    }
+}
+
+async fn runs_sbd() -> bool {
+    let pid =
+        tokio::fs::read_to_string(SBD_PID_FILE).await.ok().and_then(|text| text.trim().parse::<u32>().ok());
+    let Some(pid) = pid else { return false };
+    tokio::fs::read_to_string(format!("/proc/{pid}/comm")).await.is_ok_and(|name| name.trim() == "sbd")
+}
+
+/// Makes sure that this node has access to its storage. Called before every start of a resource.
+pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), String> {
+    let (state, Some(me)) = (node.state(), node.id()) else { return Ok(()) };
+    for path in state.spec.fence(node.name()) {
+        if let Err(error @ UnfenceError::Fenced(_)) = unfence_by(node, me, path).await {
+            return Err(error.describe(path));
+        }
     }
     Ok(())
+}
+
+impl UnfenceError {
+    fn describe(&self, path: &AbsolutePath) -> String {
+        match self {
+            Self::Fenced(why) => format!("this node was not unfenced by {path}: {why}"),
+            Self::Outdated(why) => {
+                format!(
+                    "{path}: `on` has not run on the node since its start or a change of the file, so it may be unable to fence: {why}"
+                )
+            }
+        }
+    }
+}
+
+/// Runs `on` of a storage fence if that is needed. Does nothing for other devices, whose files need not be on this node.
+async fn unfence_by(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) -> Result<(), UnfenceError> {
+    let Ok(device) = Device::read(path.as_path()).await else { return Ok(()) };
+    if !device.needs_unfencing().await {
+        return Ok(());
+    }
+    let mut registrations = node.running.fence_target.registrations.lock().await;
+    // An announcement is left over if the caller was cancelled.
+    let is_announced = node.state().fencing.get(&me).is_some_and(|record| record.unfencing);
+    let current =
+        registrations.get(path).filter(|known| known.modified == device.modified() && !is_announced);
+    if current.is_some_and(|known| known.checked_at.elapsed() < POLL_INTERVAL) {
+        return Ok(());
+    }
+    match device.power().await.map_err(|error| UnfenceError::Fenced(error.to_string()))? {
+        Power::On if current.is_some() => {}
+        Power::On if !node.state().speaks(3) && !is_idle(node) => {
+            return Err(UnfenceError::Outdated(
+                "drain the node, or run `steadfast cluster upgrade`".to_owned(),
+            ));
+        }
+        Power::On => register(node, me, &device).await.map_err(UnfenceError::Outdated)?,
+        Power::Off => {
+            wait_for_clean_up(node).await;
+            register(node, me, &device).await.map_err(UnfenceError::Fenced)?;
+        }
+    }
+    registrations
+        .insert(path.clone(), Registration { modified: device.modified(), checked_at: Instant::now() });
+    Ok(())
+}
+
+/// Announces `on` in the database, and runs it unless a group that was revoked before the announcement still runs here.
+async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), String> {
+    let announce = async |in_progress| {
+        records::record(node, me, FencingChange::Unfencing { in_progress })
+            .await
+            .map_err(|problem| problem.to_string())
+    };
+    if !is_clean(node) {
+        return Err(NOT_CLEAN.to_owned());
+    }
+    announce(true).await?;
+    let (state, deadline) = (node.state(), Instant::now() + CLEAN_UP_TIMEOUT);
+    let is_visible = !state.speaks(3) || state.fencing.get(&me).is_some_and(|record| record.unfencing);
+    while !node.running.has_applied(state.revision) && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let result = match is_visible && node.running.has_applied(state.revision) && is_clean(node) {
+        true => device.switch_on().await.map_err(|error| error.to_string()),
+        false => Err(NOT_CLEAN.to_owned()),
+    };
+    result.and(announce(false).await)
 }
 
 /// A file system that is still mounted from before the fence must not reach its disk again.
-async fn wait_for_clean_up(node: &Arc<Node>) -> Result<(), &'static str> {
-    let until = Instant::now() + CLEAN_UP;
-    while with(node, |runner| runner.runs_only_under_lease(now())) != Some(true) {
-        if Instant::now() > until {
-            return Err("resources of groups that it has lost are not stopped yet");
-        }
-        tokio::time::sleep(super::LOOK).await;
+fn is_clean(node: &Arc<Node>) -> bool {
+    with(node, |runner| runner.runs_only_under_lease(now())) == Some(true)
+}
+
+async fn wait_for_clean_up(node: &Arc<Node>) {
+    let deadline = Instant::now() + CLEAN_UP_TIMEOUT;
+    while !is_clean(node) && Instant::now() < deadline {
+        tokio::time::sleep(execution::fencing::POLL_INTERVAL).await;
     }
-    Ok(())
+}
+
+/// Whether no resource runs here. One that is starting waits for [`unfence`], unless an earlier call has succeeded.
+fn is_idle(node: &Node) -> bool {
+    node.running.report(0).is_some_and(|report| {
+        let mut resources = report.groups.values().flat_map(|copy| copy.resources.values());
+        resources.all(|resource| matches!(resource.state, State::Offline | State::Starting))
+    })
 }

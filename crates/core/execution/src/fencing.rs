@@ -1,0 +1,323 @@
+//! The leader's decision to fence, as a state machine.
+//!
+//! A node is fenced if it has a [`Cause`] that outlasts its grace period, and only if the fence has a purpose
+//! ([`has_purpose`]). Each node has its own attempt, so a device that hangs delays no other node:
+//!
+//! ```text
+//!   CheckPurpose --> Fence --> wait for silence --> ConfirmDown --> PowerOn
+//!        ^-- next device --'
+//! ```
+//!
+//! The caller runs each [`Operation`], passes its result to [`Fencer::finish`], and calls [`Fencer::poll`] again. Groups are
+//! released only after a device has confirmed the fence and the node is silent, and only for the incarnation that was
+//! recorded before the device was used. Leases and watchdogs run independently, so a failing device delays no takeover.
+
+mod cause;
+
+pub use cause::{Cause, has_purpose, lost_cause, stop_failed_cause};
+
+use model::{AbsolutePath, Incarnation, Moment, NodeId};
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::discriminant;
+use std::time::Duration;
+
+/// The interval at which [`Fencer::poll`] must be called.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a node may still be heard after its device has confirmed the fence. Longer than the silence of any profile.
+pub const POWER_OFF_CONFIRM_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a node must be lost before it is fenced.
+pub const FENCE_GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// How long a failed stop is retried before its node is fenced.
+const STOP_FAILED_GRACE_PERIOD: Duration = Duration::from_secs(20);
+
+/// The least time between two fences of a node for failed stops. Without it, the node could reboot in a loop.
+const STOP_FAILED_FENCE_INTERVAL: Duration = Duration::from_secs(3600);
+
+const FENCE_RETRY_DELAY: Duration = Duration::from_secs(30);
+
+const PURPOSE_RECHECK_DELAY: Duration = Duration::from_secs(2);
+
+/// After a power failure, nodes boot at different speeds. One that this daemon has never heard gets this long.
+const COLD_START_GRACE_PERIOD: Duration = Duration::from_secs(300);
+
+/// After a longer gap between two polls this process was stalled, and other nodes may only seem lost.
+const STALL_THRESHOLD: Duration = POLL_INTERVAL.saturating_mul(3);
+
+/// A node that has fence devices, as this node sees it now.
+#[derive(Debug, Clone)]
+pub struct Target {
+    /// Its devices, in the order in which they are tried.
+    pub devices: Vec<AbsolutePath>,
+    /// Its incarnation in the database.
+    pub recorded: Option<Incarnation>,
+    /// The incarnation whose heartbeats arrive, if any do.
+    pub heard: Option<Incarnation>,
+    /// Whether this daemon has ever heard it.
+    pub was_seen: bool,
+    /// Why it needs fencing. Always `None` unless this node is the leader.
+    pub cause: Option<Cause>,
+}
+
+/// Work that takes time. A node has at most one operation in progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Operation {
+    /// Evaluate [`has_purpose`].
+    CheckPurpose(Cause),
+    /// Fence the node with this device.
+    Fence(AbsolutePath),
+    /// Write `ConfirmDown` for this incarnation.
+    ConfirmDown(Option<Incarnation>),
+    /// Restore the power with the device that has just switched it off.
+    PowerOn(AbsolutePath),
+}
+
+/// The result of an [`Operation`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// It succeeded. For `CheckPurpose`: there is a purpose. For `Fence`: the device confirms that the node is off.
+    Succeeded,
+    /// A storage fence has cut the node off and released its groups. The node keeps running.
+    StorageFenced,
+    /// It failed, or its result is unknown.
+    Failed,
+}
+
+/// An output of the state machine for one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    /// Start an operation.
+    Run(Operation),
+    /// The node is this one. Transfer the leadership, so that the next leader fences it.
+    HandOver(Cause),
+    /// Log that the node is not fenced, for lack of a purpose.
+    Deferred(Cause),
+    /// Log and record that the last `Fence` has ended the node.
+    Fenced(Cause),
+    /// Distrust this device: the node has outlived its fence.
+    StillRunning(AbsolutePath),
+}
+
+/// The reason why a node that needs fencing is not fenced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Obstacle {
+    /// No other node would start its groups.
+    NoPurpose,
+    /// Every device has failed in the last attempt.
+    DevicesFailed,
+}
+
+/// The fencing attempts of one daemon.
+#[derive(Debug, Default)]
+pub struct Fencer {
+    first_poll: Option<Moment>,
+    last_poll: Option<Moment>,
+    nodes: BTreeMap<NodeId, Progress>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The present cause, and since when a cause of its kind has lasted.
+    cause: Option<(Cause, Moment)>,
+    retry_at: Moment,
+    stop_failed_retry_at: Moment,
+    obstacle: Option<Obstacle>,
+    attempt: Option<Attempt>,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    cause: Cause,
+    untried: VecDeque<AbsolutePath>,
+    /// The node's incarnation before the present device was used, in the database and by its heartbeats.
+    recorded: Option<Incarnation>,
+    heard: Option<Incarnation>,
+    phase: Phase,
+    /// The result of the phase's operation, until the next poll.
+    outcome: Option<Outcome>,
+}
+
+#[derive(Debug, Clone)]
+enum Phase {
+    CheckingPurpose,
+    Fencing(AbsolutePath),
+    AwaitingSilence {
+        device: AbsolutePath,
+        deadline: Moment,
+    },
+    Confirming(AbsolutePath),
+    PoweringOn,
+    /// The device has switched off something else, which gets its power back before the next device is tried.
+    Reverting,
+}
+
+impl Fencer {
+    /// Advances every attempt, and starts those that are due. An attempt outlasts this node's leadership, so that a node
+    /// that was switched off is also switched on; but it tries no further device.
+    pub fn poll(
+        &mut self,
+        now: Moment,
+        me: NodeId,
+        targets: &BTreeMap<NodeId, Target>,
+    ) -> Vec<(NodeId, Effect)> {
+        let is_warm = now.since(*self.first_poll.get_or_insert(now)) > COLD_START_GRACE_PERIOD;
+        let was_stalled = self.last_poll.replace(now).is_some_and(|last| now.since(last) > STALL_THRESHOLD);
+        self.nodes.retain(|id, progress| targets.contains_key(id) || progress.attempt.is_some());
+        for id in targets.keys() {
+            self.nodes.entry(*id).or_default();
+        }
+        let removed =
+            Target { devices: Vec::new(), recorded: None, heard: None, was_seen: false, cause: None };
+        let mut effects = Vec::new();
+        for (id, progress) in &mut self.nodes {
+            let target = targets.get(id).unwrap_or(&removed);
+            progress.observe(now, target.cause.as_ref().filter(|_| target.was_seen || is_warm), was_stalled);
+            effects.extend(progress.advance(now, target, *id == me).into_iter().map(|effect| (*id, effect)));
+        }
+        effects
+    }
+
+    /// Notes the result of the operation that is in progress for `node`.
+    pub fn finish(&mut self, node: NodeId, outcome: Outcome) {
+        if let Some(attempt) = self.nodes.get_mut(&node).and_then(|progress| progress.attempt.as_mut()) {
+            attempt.outcome = Some(outcome);
+        }
+    }
+
+    /// The nodes that need fencing and are not about to be fenced.
+    #[must_use]
+    pub fn obstacles(&self) -> BTreeMap<NodeId, Obstacle> {
+        self.nodes.iter().filter_map(|(id, progress)| Some((*id, progress.obstacle?))).collect()
+    }
+}
+
+impl Progress {
+    fn observe(&mut self, now: Moment, cause: Option<&Cause>, was_stalled: bool) {
+        let is_same = |(known, _): &(Cause, Moment)| cause.map(discriminant) == Some(discriminant(known));
+        let since = self.cause.take().filter(is_same).map(|(_, since)| since);
+        if since.is_none() {
+            (self.retry_at, self.obstacle) = (Moment::default(), None);
+        }
+        self.cause = cause.map(|cause| (cause.clone(), since.filter(|_| !was_stalled).unwrap_or(now)));
+    }
+
+    /// The present cause, once it has outlasted its grace period.
+    fn due_cause(&self, now: Moment) -> Option<Cause> {
+        let (cause, since) = self.cause.as_ref()?;
+        let due = match cause {
+            Cause::Lost { .. } => since.plus(FENCE_GRACE_PERIOD),
+            Cause::StopFailed { .. } => since.plus(STOP_FAILED_GRACE_PERIOD).max(self.stop_failed_retry_at),
+        };
+        (now >= due.max(self.retry_at)).then(|| cause.clone())
+    }
+
+    fn advance(&mut self, now: Moment, target: &Target, is_self: bool) -> Vec<Effect> {
+        let Some(mut attempt) = self.attempt.take() else {
+            return self.check_purpose(now, target.devices.iter().cloned().collect());
+        };
+        match (attempt.phase.clone(), attempt.outcome.take()) {
+            (Phase::AwaitingSilence { device, deadline }, _) => {
+                self.await_silence(attempt, target, device, now > deadline)
+            }
+            (_, None) => {
+                self.attempt = Some(attempt);
+                Vec::new()
+            }
+            (Phase::CheckingPurpose, Some(Outcome::Failed)) => {
+                self.retry_at = now.plus(PURPOSE_RECHECK_DELAY);
+                let is_new = self.obstacle.replace(Obstacle::NoPurpose) != Some(Obstacle::NoPurpose);
+                is_new.then_some(Effect::Deferred(attempt.cause)).into_iter().collect()
+            }
+            (Phase::CheckingPurpose, Some(_)) if is_self => {
+                self.retry_at = now.plus(STOP_FAILED_GRACE_PERIOD);
+                vec![Effect::HandOver(attempt.cause)]
+            }
+            (Phase::CheckingPurpose, Some(_)) => {
+                self.obstacle.take_if(|obstacle| *obstacle == Obstacle::NoPurpose);
+                self.try_next_device(now, attempt, target)
+            }
+            (Phase::Fencing(device), Some(Outcome::Succeeded)) => {
+                let deadline = now.plus(POWER_OFF_CONFIRM_TIMEOUT);
+                attempt.phase = Phase::AwaitingSilence { device: device.clone(), deadline };
+                self.await_silence(attempt, target, device, false)
+            }
+            (Phase::Fencing(_), Some(Outcome::Failed)) | (Phase::Reverting, Some(_)) => {
+                self.check_purpose(now, attempt.untried)
+            }
+            // Also after a failed write: the node releases its groups itself when it is back, or is fenced again.
+            (Phase::Confirming(device), Some(_)) => {
+                self.run(attempt, Phase::PoweringOn, Operation::PowerOn(device))
+            }
+            (Phase::Fencing(_), Some(Outcome::StorageFenced)) | (Phase::PoweringOn, Some(_)) => {
+                (self.retry_at, self.obstacle) = (now.plus(FENCE_RETRY_DELAY), None);
+                if matches!(attempt.cause, Cause::StopFailed { .. }) {
+                    self.stop_failed_retry_at = now.plus(STOP_FAILED_FENCE_INTERVAL);
+                }
+                Vec::new()
+            }
+        }
+    }
+
+    /// The step before each device, because the previous one may have taken minutes.
+    fn check_purpose(&mut self, now: Moment, untried: VecDeque<AbsolutePath>) -> Vec<Effect> {
+        let Some(cause) = self.due_cause(now) else { return Vec::new() };
+        if untried.is_empty() {
+            (self.retry_at, self.obstacle) = (now.plus(FENCE_RETRY_DELAY), Some(Obstacle::DevicesFailed));
+            return Vec::new();
+        }
+        let phase = Phase::CheckingPurpose;
+        self.attempt = Some(Attempt {
+            cause: cause.clone(),
+            untried,
+            recorded: None,
+            heard: None,
+            phase,
+            outcome: None,
+        });
+        vec![Effect::Run(Operation::CheckPurpose(cause))]
+    }
+
+    fn run(&mut self, attempt: Attempt, phase: Phase, operation: Operation) -> Vec<Effect> {
+        self.attempt = Some(Attempt { phase, ..attempt });
+        vec![Effect::Run(operation)]
+    }
+
+    /// Ends the attempt if its cause has gone while the purpose was checked.
+    fn try_next_device(&mut self, now: Moment, mut attempt: Attempt, target: &Target) -> Vec<Effect> {
+        if self.due_cause(now).is_none_or(|cause| discriminant(&cause) != discriminant(&attempt.cause)) {
+            return Vec::new();
+        }
+        let Some(device) = attempt.untried.pop_front() else { return Vec::new() };
+        (attempt.recorded, attempt.heard) = (target.recorded, target.heard);
+        self.run(attempt, Phase::Fencing(device.clone()), Operation::Fence(device))
+    }
+
+    fn await_silence(
+        &mut self,
+        attempt: Attempt,
+        target: &Target,
+        device: AbsolutePath,
+        expired: bool,
+    ) -> Vec<Effect> {
+        let fenced = Effect::Fenced(attempt.cause.clone());
+        let is_former = target.heard == attempt.recorded || target.heard == attempt.heard;
+        let (effect, phase, operation) = match target.heard {
+            None => (fenced, Phase::Confirming(device), Operation::ConfirmDown(attempt.recorded)),
+            Some(_) if !expired => {
+                self.attempt = Some(attempt);
+                return Vec::new();
+            }
+            Some(_) if is_former => {
+                (Effect::StillRunning(device.clone()), Phase::Reverting, Operation::PowerOn(device))
+            }
+            // The node was reset and is back. It may own groups again, and releases the former ones itself.
+            Some(_) => (fenced, Phase::PoweringOn, Operation::PowerOn(device)),
+        };
+        std::iter::once(effect).chain(self.run(attempt, phase, operation)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,73 @@
+//! Fencing a node on request, to test its device.
+
+use super::restarts::{require_rest, require_successors};
+use crate::http::body::{Body, parse};
+use crate::http::caller::{Administrator, Peer};
+use crate::http::problem::Answer;
+use api::{Changed, FenceRequest, Problem, ProblemKind};
+use axum::Json;
+use axum::extract::{Path, State};
+use model::NodeName;
+use node_runtime::Node;
+use node_runtime::leading::fencing::manual::ManualFence;
+use node_runtime::problems::internal;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a request waits for nodes to catch up and for pending groups.
+const REST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Held for the whole operation.
+static FENCING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// Drains a node, fences it, verifies that it has rebooted, and resumes it. Responds when all of that is done, and continues
+/// if the client disconnects. The responding node runs the fence agent, so it must be another node.
+#[utoipa::path(post, path = "/v1/nodes/{name}/fence", params(("name" = String, Path)), request_body = FenceRequest,
+    responses((status = 200, body = Changed), (status = "default", body = Problem)))]
+pub async fn fence_node(
+    State(node): State<Arc<Node>>,
+    Administrator(actor): Administrator,
+    Path(name): Path<String>,
+    Body(request): Body<FenceRequest>,
+) -> Answer<Changed> {
+    let (target, device) = (parse::<NodeName>(&name)?, request.device.as_deref().map(parse).transpose()?);
+    let timeout_s = request.timeout_s.unwrap_or(FenceRequest::DEFAULT_TIMEOUT_S);
+    if !(1..=FenceRequest::MAX_TIMEOUT_S).contains(&timeout_s) {
+        let text = format!("the timeout must be between 1 and {} seconds", FenceRequest::MAX_TIMEOUT_S);
+        return Err(Problem::new(ProblemKind::BadRequest, text).into());
+    }
+    let only_one = FENCING.try_lock().map_err(|_| {
+        Problem::new(ProblemKind::Conflict, "another `node fence` is in progress")
+            .next("steadfast events --follow")
+    })?;
+    let mut fence = ManualFence::validate(&node, target.clone(), device).await?;
+    wait_for_rest(&node).await?;
+    let next = "steadfast explain GROUP; end its maintenance mode, or: steadfast group offline GROUP";
+    require_successors(&node, &target).await.map_err(|problem| problem.next(next))?;
+    fence.start(&node, actor.clone()).await?;
+    let finished = tokio::spawn(async move {
+        let _only_one = only_one;
+        fence.finish(&node, actor, Duration::from_secs(timeout_s)).await
+    });
+    Ok(Json(finished.await.map_err(|error| internal("the fence", &error))??))
+}
+
+async fn wait_for_rest(node: &Arc<Node>) -> Result<(), Problem> {
+    let deadline = Instant::now() + REST_TIMEOUT;
+    loop {
+        match require_rest(node).await {
+            Err(problem) if problem.kind == ProblemKind::Unavailable && Instant::now() < deadline => {
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+pub(super) async fn prepare_this_node(State(node): State<Arc<Node>>, _: Peer) -> Answer<()> {
+    if node_runtime::planning::leads(&node) {
+        node.hand_over("it is about to be fenced").await;
+    }
+    Ok(Json(()))
+}

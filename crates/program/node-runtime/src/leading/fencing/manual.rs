@@ -1,0 +1,292 @@
+//! `steadfast node fence`: tests a power device by draining its node, fencing it, and verifying that it has rebooted.
+//!
+//! The node that receives the request runs the agent, so it cannot be the target. The groups have left before the fence, so
+//! nothing is confirmed as down and a device that lies does no harm to them.
+
+use super::power::{self, AfterFence};
+use super::{STORAGE_ONLY, devices, heard_incarnation, records};
+use crate::node::Node;
+use crate::problems::rejected;
+use crate::status::groups::cluster_groups;
+use crate::third_vote::fence_vote::is_fence;
+use api::{Changed, Problem, ProblemKind};
+use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
+use fencing::Device;
+use model::stored::{Actor, ClusterState, Command, FencingChange, NodeIntent, Rejection};
+use model::{AbsolutePath, NodeId, NodeName};
+use peer_network::paths;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long the target may take to give up the leadership and its vote, and to report its boot.
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(20);
+
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// A drain has failed if it is incomplete and no group has been pending for this long.
+const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A request to fence a node that has passed validation.
+#[derive(Debug)]
+pub struct ManualFence {
+    id: NodeId,
+    name: NodeName,
+    path: AbsolutePath,
+    device: Device,
+    /// The node's intent before the drain.
+    intent: NodeIntent,
+    /// The groups that were online before the drain.
+    online: Vec<String>,
+}
+
+fn conflict(text: String, next: impl Into<String>) -> Problem {
+    Problem::new(ProblemKind::Conflict, text).next(next)
+}
+
+/// Polls until `holds` is true, and returns whether that happened in time.
+async fn wait_until(timeout: Duration, holds: impl Fn() -> bool) -> bool {
+    let started = Instant::now();
+    while !holds() {
+        if started.elapsed() > timeout {
+            return false;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    true
+}
+
+/// The device to test: `wanted`, or the node's first one.
+fn choose_device(
+    state: &ClusterState,
+    name: &NodeName,
+    wanted: Option<AbsolutePath>,
+) -> Result<AbsolutePath, Problem> {
+    let paths = state.spec.fence(name);
+    let Some(first) = paths.first() else {
+        let next = format!(
+            "add `fence = [\"/etc/steadfast/fence-{name}\"]` to its [[node]], then: steadfast apply FILE"
+        );
+        return Err(conflict(format!("{name} has no fence device"), next));
+    };
+    let path = wanted.unwrap_or_else(|| first.clone());
+    if !paths.contains(&path) {
+        let next = format!("steadfast node fence {name} --device {first}");
+        return Err(conflict(format!("{path} is not a fence device of {name}"), next));
+    }
+    Ok(path)
+}
+
+impl ManualFence {
+    /// Checks that this node can fence `name` with the device. Changes nothing.
+    ///
+    /// # Errors
+    /// [`Problem`], with the next command.
+    pub async fn validate(
+        node: &Arc<Node>,
+        name: NodeName,
+        device: Option<AbsolutePath>,
+    ) -> Result<Self, Problem> {
+        let (me, state) = (node.member_id()?, node.state());
+        let unknown = || rejected(&Rejection::UnknownNode { name: name.to_string() });
+        let (id, record) = state.node_named(&name).ok_or_else(unknown)?;
+        let path = choose_device(&state, &name, device)?;
+        if id == me {
+            let next = format!("on another node: steadfast node fence {name}");
+            return Err(conflict(format!("{name} cannot fence itself"), next));
+        }
+        if !node.is_up(id) {
+            let next = format!("start it; or, if it is certainly off: steadfast node confirm-down {name}");
+            return Err(conflict(format!("{name} is down, so its reboot could not be verified"), next));
+        }
+        if !state.speaks(3) {
+            let text = "a fence cannot be verified until all nodes are upgraded".to_owned();
+            return Err(conflict(text, "steadfast cluster upgrade"));
+        }
+        if state.nodes.len() == 2 && state.vote_place().is_some_and(|(_, place)| is_fence(place)) {
+            let text =
+                "the fence devices have the third vote, so the fence would interrupt all groups".to_owned();
+            let next =
+                format!("steadfast quorum clear; steadfast node fence {name}; steadfast quorum set fence");
+            return Err(conflict(text, next));
+        }
+        let next =
+            format!("correct the device or its file on {}, then: steadfast node fence {name}", node.name());
+        let device = devices::ask(node, &name, &path).await.map_err(|problem| conflict(problem, next))?;
+        if device.needs_unfencing().await {
+            return Err(conflict(
+                format!("{path}: {STORAGE_ONLY}"),
+                format!("steadfast node fence {name} --device FILE"),
+            ));
+        }
+        Ok(Self { id, name, path, device, intent: record.intent, online: Vec::new() })
+    }
+
+    /// Moves the leadership away from the node, and starts its drain.
+    ///
+    /// # Errors
+    /// [`Problem`]: the cluster would lose its majority with the node.
+    pub async fn start(&mut self, node: &Arc<Node>, actor: Actor) -> Result<(), Problem> {
+        self.require_majority(node).await?;
+        let groups = cluster_groups(node).await.groups.into_iter();
+        self.online = groups.filter(|group| group.state == "online").map(|group| group.name).collect();
+        self.set_intent(node, actor, NodeIntent::Draining).await
+    }
+
+    /// Waits for the drain, fences, and waits up to `boot_timeout` for the node. A node that is up in the end has its former
+    /// intent again, also after a failure.
+    ///
+    /// # Errors
+    /// [`Problem`], with the next command.
+    pub async fn finish(
+        self,
+        node: &Arc<Node>,
+        actor: Actor,
+        boot_timeout: Duration,
+    ) -> Result<Changed, Problem> {
+        let result = self.drain_and_fence(node, &actor, boot_timeout).await;
+        let resumed = match node.is_up(self.id) {
+            true => self.set_intent(node, actor, self.intent).await,
+            false => Ok(()),
+        };
+        let text = result?;
+        resumed.map_err(|problem| {
+            conflict(
+                format!("{text}, but it is still drained: {problem}"),
+                format!("steadfast node resume {}", self.name),
+            )
+        })?;
+        Ok(Changed { revision: node.state().revision.0, text })
+    }
+
+    async fn set_intent(&self, node: &Node, actor: Actor, intent: NodeIntent) -> Result<(), Problem> {
+        let written = node.write(actor, Command::SetNodeIntent { node: self.name.clone(), intent }).await?;
+        node.catch_up(written.revision).await;
+        Ok(())
+    }
+
+    /// Makes sure that another node leads, and has a majority without this one.
+    async fn require_majority(&self, node: &Node) -> Result<(), Problem> {
+        if node.leader() == Some(self.id) {
+            // The wait below shows whether it has worked.
+            let _ = node.call_json::<()>(self.id, paths::PREPARE_FENCE, &(), PREPARE_TIMEOUT).await;
+        }
+        let can_be_spared = || {
+            let (quorum, Some(standing)) = (node.quorum(), node.standing()) else { return false };
+            let needs_its_vote = standing.voters.contains(&self.id) && !quorum.can_lose_one();
+            quorum.leader.is_some_and(|leader| leader != self.id) && !standing.changing && !needs_its_vote
+        };
+        if wait_until(PREPARE_TIMEOUT, can_be_spared).await {
+            return Ok(());
+        }
+        Err(conflict(
+            format!("{} was not fenced: the cluster would lose its majority", self.name),
+            "steadfast status",
+        ))
+    }
+
+    async fn wait_for_drain(&self, node: &Arc<Node>) -> Result<(), Problem> {
+        let (started, mut last_pending) = (Instant::now(), Instant::now());
+        loop {
+            let (groups, state) = (cluster_groups(node).await.groups, node.state());
+            let remaining = state.groups.iter().find(|(_, record)| record.copies.contains_key(&self.id));
+            let not_back =
+                groups.iter().find(|group| self.online.contains(&group.name) && group.state != "online");
+            let blocker =
+                remaining.map(|(name, _)| name.to_string()).or(not_back.map(|group| group.name.clone()));
+            let Some(group) = blocker else { return Ok(()) };
+            if groups.iter().any(|group| group.state == "pending") {
+                last_pending = Instant::now();
+            }
+            if last_pending.elapsed() > DRAIN_IDLE_TIMEOUT || started.elapsed() > DRAIN_TIMEOUT {
+                let text =
+                    format!("{} was not fenced: group {group} is not online on another node", self.name);
+                return Err(conflict(text, format!("steadfast explain {group}")));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The last checks before the power is cut.
+    async fn require_ready(&self, node: &Node) -> Result<(), Problem> {
+        self.require_majority(node).await?;
+        let is_ready = || {
+            let state = node.state();
+            let boot = state.fencing.get(&self.id).and_then(|record| record.boot.as_ref());
+            let is_drained =
+                state.nodes.get(&self.id).is_some_and(|record| record.intent == NodeIntent::Draining);
+            let is_current = boot.is_some_and(|boot| {
+                boot.boot_id.is_some() && Some(boot.incarnation) == heard_incarnation(node, self.id)
+            });
+            is_current && is_drained && state.copies_of(self.id).is_empty()
+        };
+        if wait_until(PREPARE_TIMEOUT, is_ready).await {
+            return Ok(());
+        }
+        let text =
+            format!("{} was not fenced: it was resumed, is down, or has not reported its boot", self.name);
+        Err(conflict(text, "steadfast status"))
+    }
+
+    async fn drain_and_fence(
+        &self,
+        node: &Arc<Node>,
+        actor: &Actor,
+        boot_timeout: Duration,
+    ) -> Result<String, Problem> {
+        let Self { id, name, path, .. } = self;
+        self.wait_for_drain(node).await?;
+        self.require_ready(node).await?;
+        let before = heard_incarnation(node, *id);
+        let off = power::switch_off(node, *id, path, self.device.clone(), AfterFence::Boot).await.map_err(
+            |problem| {
+                node.log.raise(events::FenceFailed { node: name.clone(), problem: problem.clone() });
+                conflict(format!("{name} was not fenced: {problem}"), self.retry_advice())
+            },
+        )?;
+        let has_ended =
+            wait_until(POWER_OFF_CONFIRM_TIMEOUT, || heard_incarnation(node, *id) != before).await;
+        if has_ended {
+            off.log(node, &format!("{actor} requested it"));
+        }
+        let change = off
+            .change()
+            .filter(|_| has_ended)
+            .unwrap_or(FencingChange::StillRunning { device: path.clone() });
+        let (recorded, stays_off) = (records::record(node, *id, change).await, off.stays_off());
+        let powered_on = off.restore_power(node).await;
+        let resume = format!("power it on, then: steadfast node resume {name}");
+        recorded.map_err(|problem| {
+            conflict(format!("the fence of {name} was not recorded: {problem}"), &resume)
+        })?;
+        if has_ended {
+            powered_on.map_err(|problem| {
+                conflict(format!("{name} is off and was not powered on: {problem}"), &resume)
+            })?;
+            if stays_off {
+                return Ok(format!("node {name} was fenced and stays off, as {path} requires; {resume}"));
+            }
+        }
+        self.verify(node, boot_timeout).await
+    }
+
+    async fn verify(&self, node: &Node, boot_timeout: Duration) -> Result<String, Problem> {
+        let Self { id, name, path, .. } = self;
+        let device = || node.leading.fences.device_record(&node.state(), *id, path);
+        if !wait_until(boot_timeout, || device().unverified.is_none() && node.is_up(*id)).await {
+            let text = format!("{name} was fenced and is not back after {} s", boot_timeout.as_secs());
+            return Err(conflict(text, format!("when it is back: steadfast node resume {name}")));
+        }
+        match device().distrusted {
+            None => Ok(format!("node {name} was fenced by {path} and has rebooted")),
+            Some(reason) => Err(conflict(format!("{path} is no longer used: {reason}"), self.retry_advice())),
+        }
+    }
+
+    fn retry_advice(&self) -> String {
+        format!(
+            "correct the file on all nodes, then: steadfast node fence {} --device {}",
+            self.name, self.path
+        )
+    }
+}

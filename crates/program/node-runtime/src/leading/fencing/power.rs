@@ -1,0 +1,98 @@
+//! Switching a node off and on again with one power device.
+
+use super::{STORAGE_ONLY, devices, records};
+use crate::node::Node;
+use fencing::Device;
+use model::stored::{BootRecord, FencingChange};
+use model::{AbsolutePath, NodeId, NodeName};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The intended state of a node after its fence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AfterFence {
+    /// It boots again, so a reset is as good as a power-off.
+    Boot,
+    /// It stays off.
+    Off,
+}
+
+/// A fence that a device has confirmed.
+#[derive(Debug)]
+pub(crate) struct PoweredOff {
+    id: NodeId,
+    name: NodeName,
+    path: AbsolutePath,
+    device: Device,
+    /// The node's boot before the fence, if the database has an incarnation of it.
+    boot: Option<BootRecord>,
+    duration: Duration,
+}
+
+/// Rejects a device that is known to control something else than this node.
+pub(crate) fn require_trust(node: &Node, id: NodeId, path: &AbsolutePath) -> Result<(), String> {
+    match node.leading.fences.distrust(&node.state(), id, path) {
+        Some(reason) => Err(format!("{path} was not used: {reason}")),
+        None => Ok(()),
+    }
+}
+
+/// Fences a node with the device that was read from `path`.
+pub(crate) async fn switch_off(
+    node: &Node,
+    id: NodeId,
+    path: &AbsolutePath,
+    device: Device,
+    after: AfterFence,
+) -> Result<PoweredOff, String> {
+    if device.needs_unfencing().await {
+        return Err(format!("{path}: {STORAGE_ONLY}"));
+    }
+    let state = node.state();
+    let record = state.nodes.get(&id).ok_or("the node is no longer a member")?;
+    if let Some(problem) = devices::missing_sbd(record, &device) {
+        return Err(format!("{path}: {problem}"));
+    }
+    let boot_id = state.fencing.get(&id).and_then(|fencing| fencing.boot.as_ref()?.boot_id.clone());
+    let boot = record.incarnation.map(|incarnation| BootRecord { incarnation, boot_id });
+    let started = Instant::now();
+    let result = match after {
+        AfterFence::Boot => device.fence().await,
+        AfterFence::Off => device.switch_off().await,
+    };
+    result.map_err(|error| format!("{path}: {error}"))?;
+    Ok(PoweredOff {
+        id,
+        name: record.name.clone(),
+        path: path.clone(),
+        device,
+        boot,
+        duration: started.elapsed(),
+    })
+}
+
+impl PoweredOff {
+    pub(crate) fn log(&self, node: &Node, reason: &str) {
+        let (agent, reason) = (self.device.agent().to_owned(), reason.to_owned());
+        node.log.raise(events::NodeFenced { node: self.name.clone(), agent, reason });
+    }
+
+    /// The change by which the fence is verified when the node is back.
+    pub(crate) fn change(&self) -> Option<FencingChange> {
+        let duration_ms = u64::try_from(self.duration.as_millis()).unwrap_or(u64::MAX);
+        Some(FencingChange::PoweredOff { device: self.path.clone(), boot: self.boot.clone()?, duration_ms })
+    }
+
+    pub(crate) fn stays_off(&self) -> bool {
+        self.device.stays_off()
+    }
+
+    /// Lets the node boot. A failure raises an alarm.
+    pub(crate) async fn restore_power(self, node: &Arc<Node>) -> Result<(), String> {
+        let Err(error) = self.device.restore_power().await else { return Ok(()) };
+        let change = FencingChange::PowerOnFailed { device: self.path, problem: error.to_string() };
+        records::record_eventually(node, self.id, change);
+        Err(error.to_string())
+    }
+}

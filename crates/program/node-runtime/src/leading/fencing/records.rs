@@ -1,0 +1,140 @@
+//! The state of the fence devices in the database: writing it, and the alarms that follow from it.
+//!
+//! Below protocol 3 the same records are kept in the memory of the daemon that fenced.
+
+use super::heard_incarnation;
+use crate::node::Node;
+use api::{Alarm, Problem};
+use model::NodeId;
+use model::stored::{Actor, BootRecord, ClusterState, Command, FencingChange, FencingRecord};
+use node_data::clock;
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a change is written, one second apart: the fence itself may have cost the majority.
+const WRITE_ATTEMPTS: u32 = 600;
+
+/// Applies a change to the record of node `id`.
+pub(super) async fn record(node: &Node, id: NodeId, change: FencingChange) -> Result<(), Problem> {
+    let state = node.state();
+    if state.speaks(3) {
+        let written =
+            node.write(Actor::Node(node.name().clone()), Command::UpdateFencing { node: id, change }).await?;
+        node.catch_up(written.revision).await;
+    } else if let Some(member) = state.nodes.get(&id) {
+        let notices = {
+            let mut known = node.leading.fences.known();
+            store::machine::apply_fencing_change(known.records.entry(id).or_default(), &member.name, &change)
+        };
+        notices.into_iter().for_each(|notice| node.log.raise(notice));
+    }
+    Ok(())
+}
+
+/// As [`record`], in the background and with retries.
+pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingChange) {
+    let node = node.clone();
+    tokio::spawn(async move {
+        for _ in 0..WRITE_ATTEMPTS {
+            if record(&node, id, change.clone()).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        tracing::warn!(?change, "the state of a fence device was not recorded");
+    });
+}
+
+/// Reports this node's boot, by which earlier fences of it are verified. Never returns.
+pub(crate) async fn maintain(node: Arc<Node>) {
+    let boot_id = tokio::task::spawn_blocking(read_boot_id).await.ok().flatten();
+    let boot = BootRecord { incarnation: node.incarnation(), boot_id };
+    loop {
+        clock::beat(POLL_INTERVAL).await;
+        let state = node.state();
+        let down = state.nodes.keys().copied().filter(|id| !node.is_up(*id)).collect();
+        node.leading.fences.known().down = down;
+        maintain_local_records(&node, &state).await;
+        let Some(me) = node.id().filter(|me| state.speaks(3) && state.has_fence(*me)) else { continue };
+        let is_current = |own: &FencingRecord| own.boot.as_ref() == Some(&boot) && !awaits_return(own);
+        if !state.fencing.get(&me).is_some_and(is_current) && node.quorum().has {
+            // A failed write is repeated at the next poll.
+            let _ = record(&node, me, FencingChange::Running { boot: boot.clone() }).await;
+        }
+    }
+}
+
+/// Below protocol 3, verifies fences by the incarnation alone. After the upgrade, moves distrust into the database.
+async fn maintain_local_records(node: &Arc<Node>, state: &ClusterState) {
+    if state.speaks(3) {
+        let records = std::mem::take(&mut node.leading.fences.known().records);
+        for (id, local) in records {
+            for (device, _) in local.devices.into_iter().filter(|(_, device)| device.distrusted.is_some()) {
+                record_eventually(node, id, FencingChange::StillRunning { device });
+            }
+        }
+        return;
+    }
+    let records = node.leading.fences.known().records.clone();
+    for (id, _) in records.into_iter().filter(|(_, local)| awaits_return(local)) {
+        if let Some(incarnation) = heard_incarnation(node, id) {
+            let _ =
+                record(node, id, FencingChange::Running { boot: BootRecord { incarnation, boot_id: None } })
+                    .await;
+        }
+    }
+}
+
+fn awaits_return(record: &FencingRecord) -> bool {
+    record.devices.values().any(|device| device.unverified.is_some() || device.power_on_problem.is_some())
+}
+
+/// The kernel's boot id, and the start time of process 1: containers share the kernel, and boot by starting that process.
+fn read_boot_id() -> Option<String> {
+    /// The position of `starttime` among the fields of `/proc/PID/stat` that follow the command name.
+    const START_TIME_FIELD: usize = 19;
+    let kernel = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let stat = std::fs::read_to_string("/proc/1/stat").unwrap_or_default();
+    let init = stat.rsplit_once(") ").and_then(|(_, fields)| fields.split(' ').nth(START_TIME_FIELD));
+    Some(format!("{}/{}", kernel.trim(), init.unwrap_or_default()))
+}
+
+/// The alarms about fence devices, except for the failed checks of this node.
+pub(crate) fn alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
+    let (fences, mut alarms) = (&node.leading.fences, Vec::new());
+    for (id, member) in &state.nodes {
+        let name = &member.name;
+        let mut alarm = |entry: &events::Entry, text| {
+            alarms.push(Alarm { event: entry.id, node: name.to_string(), text });
+        };
+        for path in state.spec.fence(name) {
+            let device = fences.device_record(state, *id, path);
+            if let Some(reason) = &device.distrusted {
+                let next =
+                    format!("correct the file, then run `steadfast node fence {name} --device {path}`");
+                alarm(
+                    events::FenceDeviceDistrusted::ENTRY,
+                    format!("its fence device {path} is not used: {reason}; {next}"),
+                );
+            }
+            if let Some(problem) = &device.power_on_problem {
+                let text = format!(
+                    "it was fenced and not powered on again: {path}: {problem}; power it on yourself"
+                );
+                alarm(events::PowerOnFailed::ENTRY, text);
+            }
+            let remote = device.checks.iter().filter(|(by, _)| Some(**by) != node.id() && node.is_up(**by));
+            let failed = remote.filter_map(|(by, check)| Some((by, check.problem.as_ref()?))).next();
+            if let Some((by, problem)) = failed.filter(|_| !fences.has_failed_check(*id, path)) {
+                let text = format!(
+                    "its fence device cannot be relied on, as {} reports: {problem}",
+                    node.book.name(*by)
+                );
+                alarm(events::FenceDeviceUnusable::ENTRY, text);
+            }
+        }
+    }
+    alarms
+}

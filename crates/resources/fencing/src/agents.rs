@@ -1,0 +1,72 @@
+//! Properties of well-known fence agents that their metadata does not show.
+
+use crate::Outlet;
+
+/// Agents for a management controller inside the node, which loses power together with the node.
+const ONBOARD_CONTROLLERS: [&str; 22] = [
+    "fence_alom",
+    "fence_amt",
+    "fence_amt_ws",
+    "fence_drac",
+    "fence_drac5",
+    "fence_idrac",
+    "fence_ilo",
+    "fence_ilo2",
+    "fence_ilo3",
+    "fence_ilo3_ssh",
+    "fence_ilo4",
+    "fence_ilo4_ssh",
+    "fence_ilo5",
+    "fence_ilo5_ssh",
+    "fence_ilo_mp",
+    "fence_ilo_ssh",
+    "fence_imm",
+    "fence_ipmilan",
+    "fence_ipmilanplus",
+    "fence_redfish",
+    "fence_rsa",
+    "fence_rsb",
+];
+
+/// Agents that leave the node running. Their metadata shows that too, but a failed query for it must not turn them into
+/// power switches.
+const STORAGE_FENCES: [&str; 6] =
+    ["fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_mpath", "fence_sanbox2", "fence_scsi"];
+
+/// Agents that replace the security groups of an instance. The first is the former name of the second.
+const SECURITY_GROUP_FENCES: [&str; 2] = ["fence_aws_vpc", "fence_aws_vpc_net"];
+
+pub(crate) fn shares_power(agent: &str) -> bool {
+    ONBOARD_CONTROLLERS.contains(&agent)
+}
+
+pub(crate) fn fences_storage(agent: &str) -> bool {
+    STORAGE_FENCES.contains(&agent)
+}
+
+/// Whether `on` only reconnects the node. It must not be sent: the node may still be shutting down.
+pub(crate) fn cannot_power_on(agent: &str) -> bool {
+    SECURITY_GROUP_FENCES.contains(&agent)
+}
+
+/// Rejects an outlet whose `off` reports success while the node keeps running.
+pub(crate) fn check_ends_node(outlet: &Outlet) -> Result<(), String> {
+    let agent = outlet.agent.as_str();
+    let is_enabled = |name| {
+        let value = outlet.option(name).unwrap_or_default();
+        ["1", "yes", "on", "true"].iter().any(|word| value.eq_ignore_ascii_case(word))
+    };
+    let problem = if agent == "fence_ack_manual" {
+        "nothing is switched off; use `steadfast node confirm-down`"
+    } else if agent.starts_with("fence_heuristics_") {
+        "it only tests a condition and switches nothing off; remove it"
+    } else if SECURITY_GROUP_FENCES.contains(&agent) && !is_enabled("onfence_poweroff") {
+        "it only blocks the network and leaves the node running; use fence_aws, or add onfence_poweroff=true"
+    } else if agent == "fence_azure_arm" && outlet.option("network_fencing").is_some() {
+        // The agent only tests whether the option is present, whatever its value.
+        "with `network-fencing` it reports success before the node is off; remove that line"
+    } else {
+        return Ok(());
+    };
+    Err(format!("{agent} cannot be used: {problem}"))
+}
