@@ -61,6 +61,12 @@ impl SharedBlock {
         self.extent.block_bytes
     }
 
+    /// Whether the device is one of several partitions of its disk.
+    #[must_use]
+    pub fn has_sibling_partitions(&self) -> bool {
+        self.extent.has_siblings
+    }
+
     /// Reads the block. What one node has written, every node reads.
     ///
     /// # Errors

@@ -30,6 +30,8 @@ pub(crate) struct Extent {
     pub(crate) first_block: u64,
     pub(crate) block_bytes: usize,
     pub(crate) bytes: u64,
+    /// It is one of several partitions of its disk.
+    pub(crate) has_siblings: bool,
 }
 
 /// The whole disk of a device, and where the device lies on it. The error says why that is no use.
@@ -58,6 +60,7 @@ fn extent(entry: &Path, disk: &Path, is_partition: bool) -> Result<Extent, Strin
         first_block: start * SECTOR_BYTES / block_bytes,
         block_bytes: usize::try_from(block_bytes).unwrap_or(usize::MAX),
         bytes: number(entry.join("size"))? * SECTOR_BYTES,
+        has_siblings: is_partition && partition_count(disk) > 1,
     })
 }
 
@@ -125,8 +128,14 @@ mod tests {
         ]);
         let disk = sys.path().join("sdb");
         let found = extent(&disk.join("sdb1"), &disk, true);
-        assert_eq!(found, Ok(Extent { first_block: 256, block_bytes: 4096, bytes: 2 << 20 }));
+        assert_eq!(
+            found,
+            Ok(Extent { first_block: 256, block_bytes: 4096, bytes: 2 << 20, has_siblings: false })
+        );
         assert_eq!(extent(&disk, &disk, false).unwrap().first_block, 0);
+        fs::create_dir(disk.join("sdb2")).unwrap();
+        fs::write(disk.join("sdb2/partition"), "2\n").unwrap();
+        assert!(extent(&disk.join("sdb1"), &disk, true).unwrap().has_siblings);
     }
 
     #[test]

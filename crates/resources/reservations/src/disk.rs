@@ -1,6 +1,6 @@
 //! A disk that can be reserved: carries out the steps that `protocol` decides.
 
-use crate::block_device::whole_disk;
+use crate::block_device::{disk_extent, whole_disk};
 use crate::error::ReservationError;
 use crate::kernel::{self, Answer, Status};
 use crate::key::Key;
@@ -38,6 +38,18 @@ impl SharedDisk {
     pub fn open(device: &Path) -> Result<Self, ReservationError> {
         let path = whole_disk(device)
             .map_err(|why| ReservationError::Unsupported { device: device.to_owned(), why })?;
+        Self::open_whole(path)
+    }
+
+    /// Opens the disk of a device that is one of several partitions; `None` for any other device. Such a disk must not be
+    /// reserved, but it can still have a reservation from before the second partition was made, which has to be removed.
+    #[must_use]
+    pub fn open_partitioned(device: &Path) -> Option<Self> {
+        let (path, _) = disk_extent(device).ok().filter(|(_, extent)| extent.has_siblings)?;
+        Self::open_whole(path).ok()
+    }
+
+    fn open_whole(path: PathBuf) -> Result<Self, ReservationError> {
         // Opened for writing, `udev` would look at the disk anew each time that it is closed.
         let file = File::open(&path).map_err(|source| ReservationError::System {
             device: path.clone(),

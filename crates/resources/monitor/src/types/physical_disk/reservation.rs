@@ -74,7 +74,15 @@ impl Reservation {
         self.remove_record().map_err(|why| Outcome::failed(Failure::Generic, why))?;
         let disk = match shared_disk(device) {
             Ok(disk) => disk,
-            Err(why) => return Ok(Standing::Unreserved(why)),
+            Err(why) => {
+                let disk = partitioned_disk(device);
+                let is_abandoned =
+                    |disk: &SharedDisk| disk.registrations().is_ok_and(|found| member.is_abandoned(&found));
+                if let Some(disk) = disk.filter(is_abandoned) {
+                    member.remove_reservation(&disk)?;
+                }
+                return Ok(Standing::Unreserved(why));
+            }
         };
         if !self.is_wanted {
             return member.remove_reservation(&disk).map(|()| Standing::Unreserved(OFF.to_owned()));
@@ -130,7 +138,8 @@ impl Reservation {
     /// mount the disk removes it.
     pub(super) fn release(&self, device: &Device) -> Result<(), String> {
         self.remove_record()?;
-        let Some((member, disk)) = self.member().zip(shared_disk(device).ok()) else { return Ok(()) };
+        let disk = shared_disk(device).ok().or_else(|| partitioned_disk(device));
+        let Some((member, disk)) = self.member().zip(disk) else { return Ok(()) };
         match disk.release(member.own) {
             Ok(()) | Err(ReservationError::Unsupported { .. }) => Ok(()),
             Err(error) => Err(error.to_string()),
@@ -171,6 +180,14 @@ fn shared_disk(device: &Device) -> Result<SharedDisk, String> {
     }
 }
 
+/// The disk of a device that is one of several partitions, for removing an earlier reservation.
+fn partitioned_disk(device: &Device) -> Option<SharedDisk> {
+    match device {
+        Device::Image(_) => None,
+        Device::Block(path) => SharedDisk::open_partitioned(path),
+    }
+}
+
 fn refused(error: &ReservationError) -> Outcome {
     let next = match error {
         ReservationError::Foreign { device, .. } => format!(
@@ -188,6 +205,8 @@ struct Member {
     own: Key,
     cluster_mark: u32,
     names: BTreeMap<u32, String>,
+    /// The numbers of the nodes that are online.
+    online: Vec<u32>,
 }
 
 /// The meaning of a mounted disk's registrations.
@@ -209,7 +228,16 @@ impl Member {
         let members = cluster.nodes.iter().filter_map(|one| Some((number(one.number)?, one.name.clone())));
         let names: BTreeMap<u32, String> = members.collect();
         let own = names.iter().find(|(_, name)| *name == node).map(|(number, _)| *number)?;
-        Some(Self { own: Key::new(cluster_mark, own), cluster_mark, names })
+        let online =
+            cluster.nodes.iter().filter(|one| one.online).filter_map(|one| number(one.number)).collect();
+        Some(Self { own: Key::new(cluster_mark, own), cluster_mark, names, online })
+    }
+
+    /// Whether a node of this cluster that is down or evicted holds the reservation. One that is online is not preempted
+    /// for a partition, because that would abort its writes to the other partitions.
+    fn is_abandoned(&self, found: &Registrations) -> bool {
+        let holder = found.holder.and_then(|holder| holder.key.node_number(self.cluster_mark));
+        holder.is_some_and(|number| !self.online.contains(&number))
     }
 
     /// Whether it is the key of another node of this cluster, or of one that has left it.
@@ -292,6 +320,19 @@ mod tests {
         let (former, foreign) = (Key::new(0x0707_0707, 2), Key(9));
         assert!(n1.is_rival(former) && !n1.is_rival(foreign));
         assert!(n1.owner(former).contains("node 2, which has left"), "{}", n1.owner(former));
+    }
+
+    #[test]
+    fn only_the_reservation_of_a_lost_node_is_removed_from_a_partitioned_disk() {
+        let mut n1 = member("n1").unwrap();
+        let held = |key| Registrations { keys: [key].into(), holder: Some(Holder { key, kind: 5 }) };
+        let (n2, evicted) = (member("n2").unwrap().own, Key::new(0x0707_0707, 2));
+        assert!(n1.is_abandoned(&held(evicted)));
+        for kept in [held(n2), held(Key(9)), Registrations::default()] {
+            assert!(!n1.is_abandoned(&kept), "{kept:?}");
+        }
+        n1.online = vec![1];
+        assert!(n1.is_abandoned(&held(n2)));
     }
 
     #[test]
