@@ -1,4 +1,5 @@
-//! The file with the credentials of an object store: lines `access_key = …` and `secret_key = …`.
+//! The file with the credentials of an object store: lines `access_key = …`, `secret_key = …` and, for temporary
+//! credentials, `session_token = …`.
 
 use rustix::fs::{Mode, OFlags, open};
 use rustix::process::geteuid;
@@ -45,7 +46,7 @@ pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, (String, Stri
 }
 
 fn parse_credentials(text: &str) -> Result<Credentials, String> {
-    let (mut access, mut secret) = (None, None);
+    let (mut access, mut secret, mut token) = (None, None, None);
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -54,6 +55,7 @@ fn parse_credentials(text: &str) -> Result<Credentials, String> {
         let key = match name.trim() {
             "access_key" => &mut access,
             "secret_key" => &mut secret,
+            "session_token" => &mut token,
             _ => return Err(format!("has an unknown line {number}")),
         };
         let value = value.trim();
@@ -65,7 +67,10 @@ fn parse_credentials(text: &str) -> Result<Credentials, String> {
         }
     }
     match (access, secret) {
-        (Some(access), Some(secret)) => Ok(Credentials::new(access, secret)),
+        (Some(access), Some(secret)) => Ok(match token {
+            Some(token) => Credentials::new_with_token(access, secret, token),
+            None => Credentials::new(access, secret),
+        }),
         (None, _) => Err("has no access_key".to_owned()),
         (_, None) => Err("has no secret_key".to_owned()),
     }
@@ -91,6 +96,8 @@ mod tests {
             ("access_key = a", "no secret_key"),
             ("access_key = hunter2\naccess_key = b", "second access_key in line 2"),
             ("secret = hunter2", "unknown line 1"),
+            ("session_token = hunter2", "no access_key"),
+            ("session_token = hunter2\nsession_token = b", "second session_token"),
             ("hunter2", "unknown line 1"),
             ("access_key = \nsecret_key = hunter2", "value in line 1"),
             ("access_key = a\nsecret_key = hunter2 hunter2", "value in line 2"),

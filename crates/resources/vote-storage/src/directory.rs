@@ -86,6 +86,11 @@ impl Directory {
         Ok(version)
     }
 
+    /// Reads the newest state and takes the steps of a change, without adding a state.
+    pub(crate) async fn probe(&self, turn: Turn) -> Result<(), StorageError> {
+        self.run(turn, NumberedFiles::probe).await
+    }
+
     /// Removes all states of a scratch record.
     pub(crate) async fn remove(&self, turn: Turn) -> Result<(), StorageError> {
         self.run(turn, NumberedFiles::remove_all).await

@@ -32,15 +32,7 @@ impl Disk {
 
     /// The whole block, and the stored record in it.
     pub(crate) async fn read(&self, turn: Turn) -> Result<(Vec<u8>, Option<Vec<u8>>), StorageError> {
-        self.run(turn, |shared| {
-            let block = shared.read()?;
-            let stored = stored_in(&block)?;
-            if stored.is_none() && !shared.is_in_an_empty_place()? {
-                return Err(not_empty());
-            }
-            Ok((block, stored))
-        })
-        .await
+        self.run(turn, read_block).await
     }
 
     /// Replaces the block if it is still `old`. Returns the new one.
@@ -53,6 +45,17 @@ impl Disk {
         self.run(turn, move |shared| {
             let new = block_with(&stored, shared.bytes())?;
             Ok(shared.replace(&old, &new)?.then_some(new))
+        })
+        .await
+    }
+
+    /// Writes the block with the content that it already has. Returns whether the disk has other partitions.
+    pub(crate) async fn probe(&self, turn: Turn) -> Result<bool, StorageError> {
+        self.run(turn, |shared| {
+            let (block, _) = read_block(shared)?;
+            // A miscompare means that the other node has just voted. The disk has accepted the command all the same.
+            shared.replace(&block, &block)?;
+            Ok(shared.has_sibling_partitions())
         })
         .await
     }
@@ -87,10 +90,20 @@ impl Disk {
     }
 }
 
+/// The whole block and the stored record in it. A device that holds other data is an error.
+fn read_block(shared: &SharedBlock) -> Result<(Vec<u8>, Option<Vec<u8>>), BlockError> {
+    let block = shared.read()?;
+    let stored = stored_in(&block)?;
+    if stored.is_none() && !shared.is_in_an_empty_place()? {
+        return Err(not_empty());
+    }
+    Ok((block, stored))
+}
+
 fn not_empty() -> BlockError {
     BlockError {
         problem: "the device holds something else".to_owned(),
-        remedy: "make an empty partition of 1 MiB for the vote",
+        remedy: "use an empty disk of at least 1 MiB for the vote",
     }
 }
 

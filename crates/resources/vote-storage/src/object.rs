@@ -10,7 +10,12 @@
 
 mod answer;
 mod client;
+mod probe;
+mod resolver;
+mod tls;
 
+#[cfg(test)]
+mod connection_tests;
 #[cfg(test)]
 mod mock;
 #[cfg(test)]
@@ -19,29 +24,44 @@ mod real_stores;
 mod tests;
 
 use crate::StorageError;
+use crate::credentials::read_credentials;
 use crate::place::ObjectAddress;
 use crate::record::{hex, random_tag};
-use crate::turns::Turn;
 use answer::{Answer, refusal};
 use bytes::Bytes;
 use client::StoreClient;
 use hyper::Method;
 use hyper::header::{CACHE_CONTROL, HeaderName, IF_MATCH, IF_NONE_MATCH};
+use resolver::Resolver;
 use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle};
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// For how long a signature is valid: as far as S3 lets clocks differ.
 const SIGNATURE: Duration = Duration::from_secs(15 * 60);
 
-/// A record in an object store.
+/// A record in an object store. Clones share everything but the key.
+#[derive(Clone)]
 pub(crate) struct ObjectStore {
     /// The place, for errors.
     place: String,
-    client: StoreClient,
+    address: ObjectAddress,
+    credentials_file: PathBuf,
     bucket: Bucket,
     key: String,
+    resolver: Resolver,
+    session: Arc<Mutex<Session>>,
+    /// The store expects the `ETag` in `If-Match` without quotation marks. A probe finds that out.
+    unquotes_etags: Arc<AtomicBool>,
+}
+
+/// The parts that are loaded from files on this node, and can be reloaded.
+#[derive(Clone)]
+struct Session {
+    client: StoreClient,
     credentials: Arc<Credentials>,
 }
 
@@ -50,33 +70,58 @@ impl ObjectStore {
     pub(crate) fn new(
         place: String,
         address: &ObjectAddress,
-        credentials: Credentials,
+        credentials_file: &Path,
     ) -> Result<Self, (String, String)> {
-        let bucket = Bucket::new(
-            address.endpoint.clone(),
-            UrlStyle::Path,
-            address.bucket.clone(),
-            address.region.clone(),
-        );
+        let credentials = Arc::new(read_credentials(credentials_file)?);
+        let style = if address.is_virtual_hosted { UrlStyle::VirtualHost } else { UrlStyle::Path };
+        let bucket =
+            Bucket::new(address.endpoint.clone(), style, address.bucket.clone(), address.region.clone());
         let bucket = bucket.map_err(|error| (error.to_string(), "correct the address".to_owned()))?;
-        let client = StoreClient::new(address)?;
-        Ok(Self { place, client, bucket, key: address.key.clone(), credentials: Arc::new(credentials) })
+        let resolver = Resolver::new();
+        let client = StoreClient::new(address, resolver.clone())?;
+        Ok(Self {
+            place,
+            address: address.clone(),
+            credentials_file: credentials_file.to_owned(),
+            bucket,
+            key: address.key.clone(),
+            resolver,
+            session: Arc::new(Mutex::new(Session { client, credentials })),
+            unquotes_etags: Arc::default(),
+        })
     }
 
     /// Another record beside this one.
     pub(crate) fn scratch(&self) -> std::io::Result<Self> {
-        Ok(Self {
-            place: self.place.clone(),
-            client: self.client.clone(),
-            bucket: self.bucket.clone(),
-            key: format!("{}.trial-{}", self.key, hex(&random_tag()?)),
-            credentials: self.credentials.clone(),
-        })
+        Ok(Self { key: format!("{}.trial-{}", self.key, hex(&random_tag()?)), ..self.clone() })
+    }
+
+    fn lock_session(&self) -> MutexGuard<'_, Session> {
+        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn session(&self) -> Session {
+        self.lock_session().clone()
+    }
+
+    /// Reads the credentials file again. On an error the previous credentials stay in use.
+    pub(crate) fn reload_credentials(&self) -> Result<(), StorageError> {
+        let credentials = read_credentials(&self.credentials_file).map_err(|problem| self.failed(problem))?;
+        self.lock_session().credentials = Arc::new(credentials);
+        Ok(())
+    }
+
+    /// Reads the trusted certificates again and closes the connections. The resolved addresses are kept.
+    pub(crate) fn reconnect(&self) -> Result<(), StorageError> {
+        let client =
+            StoreClient::new(&self.address, self.resolver.clone()).map_err(|problem| self.failed(problem))?;
+        self.lock_session().client = client;
+        Ok(())
     }
 
     /// Version and content of the object. `None` if there is none.
-    pub(crate) async fn read(&self, _turn: Turn) -> Result<Option<(String, Vec<u8>)>, StorageError> {
-        let url = GetObject::new(&self.bucket, Some(&self.credentials), &self.key).sign(SIGNATURE);
+    pub(crate) async fn read(&self) -> Result<Option<(String, Vec<u8>)>, StorageError> {
+        let url = GetObject::new(&self.bucket, Some(&self.session().credentials), &self.key).sign(SIGNATURE);
         let headers = [(CACHE_CONTROL, "no-cache")];
         let answer = self.send(Method::GET, url.as_str(), &headers, Bytes::new()).await?;
         match answer.status.as_u16() {
@@ -89,12 +134,14 @@ impl ObjectStore {
     /// Replaces the object if it still has the version `expected`, or if there is none. Returns the new version.
     pub(crate) async fn replace(
         &self,
-        _turn: Turn,
         expected: Option<&str>,
         content: Vec<u8>,
     ) -> Result<Option<String>, StorageError> {
+        let unquotes = self.unquotes_etags.load(Ordering::Relaxed);
+        let expected = expected.map(|etag| if unquotes { etag.trim_matches('"') } else { etag });
+        let credentials = self.session().credentials;
         let condition = expected.map_or((IF_NONE_MATCH, "*"), |etag| (IF_MATCH, etag));
-        let mut action = PutObject::new(&self.bucket, Some(&self.credentials), &self.key);
+        let mut action = PutObject::new(&self.bucket, Some(&credentials), &self.key);
         action.headers_mut().insert(condition.0.as_str().to_owned(), condition.1);
         let url = action.sign(SIGNATURE);
         let answer = self.send(Method::PUT, url.as_str(), &[condition], content.into()).await?;
@@ -108,8 +155,9 @@ impl ObjectStore {
     }
 
     /// Removes the object, for a scratch record.
-    pub(crate) async fn remove(&self, _turn: Turn) -> Result<(), StorageError> {
-        let url = DeleteObject::new(&self.bucket, Some(&self.credentials), &self.key).sign(SIGNATURE);
+    pub(crate) async fn remove(&self) -> Result<(), StorageError> {
+        let url =
+            DeleteObject::new(&self.bucket, Some(&self.session().credentials), &self.key).sign(SIGNATURE);
         let answer = self.send(Method::DELETE, url.as_str(), &[], Bytes::new()).await?;
         if answer.status.is_success() { Ok(()) } else { Err(self.refused(&answer)) }
     }
@@ -121,15 +169,19 @@ impl ObjectStore {
         headers: &[(HeaderName, &str)],
         body: Bytes,
     ) -> Result<Answer, StorageError> {
-        self.client.send(method, url, headers, body).await.map_err(|problem| self.failed(problem))
+        self.session().client.send(method, url, headers, body).await.map_err(|problem| self.failed(problem))
     }
 
     /// The version in an answer.
     fn etag(&self, answer: &Answer) -> Result<String, StorageError> {
-        answer.etag.clone().ok_or_else(|| StorageError::Unsuitable {
-            place: self.place.clone(),
-            problem: "it answers without an ETag, by which versions are told apart".to_owned(),
-        })
+        answer
+            .etag
+            .clone()
+            .ok_or_else(|| self.unsuitable("it answers without an ETag, by which versions are told apart"))
+    }
+
+    fn unsuitable(&self, problem: &str) -> StorageError {
+        StorageError::Unsuitable { place: self.place.clone(), problem: problem.to_owned() }
     }
 
     fn refused(&self, answer: &Answer) -> StorageError {

@@ -1,5 +1,6 @@
 //! Texts that name a place: `dir:/mnt/nas/steadfast`, `s3:https://host/bucket/key` or `disk:/dev/disk/by-id/…`.
 
+use hyper::Uri;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -9,7 +10,7 @@ use url::Url;
 const DEFAULT_REGION: &str = "us-east-1";
 
 const DIRECTORY_EXAMPLE: &str = "dir:/mnt/nas/steadfast";
-const DISK_EXAMPLE: &str = "disk:/dev/disk/by-id/scsi-36001405-part2";
+const DISK_EXAMPLE: &str = "disk:/dev/disk/by-id/scsi-36001405";
 const OBJECT_EXAMPLE: &str = "s3:https://s3.eu-central-1.amazonaws.com/bucket/vote?region=eu-central-1";
 
 /// A directory, an object or a disk that can hold the record. `Display` gives the parsed text back.
@@ -23,7 +24,7 @@ pub struct Place {
 pub(crate) enum PlaceKind {
     /// An absolute path.
     Directory(PathBuf),
-    Object(ObjectAddress),
+    Object(Box<ObjectAddress>),
     /// The absolute path of a block device.
     Disk(PathBuf),
 }
@@ -37,6 +38,10 @@ pub(crate) struct ObjectAddress {
     pub(crate) region: String,
     /// A PEM file with the only authorities that may vouch for the server. `None`: the system's.
     pub(crate) authority: Option<PathBuf>,
+    /// Requests go to `BUCKET.HOST/KEY` instead of `HOST/BUCKET/KEY`.
+    pub(crate) is_virtual_hosted: bool,
+    /// An HTTP proxy that tunnels the connections.
+    pub(crate) proxy: Option<Uri>,
 }
 
 /// A text that names no place.
@@ -50,8 +55,9 @@ pub struct PlaceError {
 }
 
 impl Place {
-    /// Parses `dir:/absolute/path`, `disk:/dev/…` or `s3:https://host[:port]/bucket/key[?region=NAME][&ca=/path.pem]`.
-    /// `http` is taken as well, for a server on the own network.
+    /// Parses `dir:/absolute/path`, `disk:/dev/…` or `s3:https://host[:port]/bucket/key[?OPTION&…]`. The options are
+    /// `region=NAME`, `ca=/path.pem`, `style=virtual-hosted` and `proxy=http://host:port`. `http` is accepted too, for a
+    /// server on a private network.
     ///
     /// # Errors
     /// [`PlaceError`].
@@ -63,13 +69,21 @@ impl Place {
         } else if let Some(path) = text.strip_prefix("disk:") {
             PlaceKind::Disk(parse_path(path, "device").map_err(|problem| wrong(problem, DISK_EXAMPLE))?)
         } else if let Some(address) = text.strip_prefix("s3:") {
-            PlaceKind::Object(parse_object(address).map_err(|problem| wrong(problem, OBJECT_EXAMPLE))?)
+            PlaceKind::Object(Box::new(
+                parse_object(address).map_err(|problem| wrong(problem, OBJECT_EXAMPLE))?,
+            ))
         } else if text.starts_with("http://") || text.starts_with("https://") {
             return Err(wrong("an object store begins with `s3:`", OBJECT_EXAMPLE));
         } else {
             return Err(wrong("a place begins with `dir:`, `s3:` or `disk:`", DIRECTORY_EXAMPLE));
         };
         Ok(Self { text: text.to_owned(), kind })
+    }
+
+    /// Whether the address has an option that daemons of protocol 2 cannot parse.
+    #[must_use]
+    pub fn needs_protocol_3(&self) -> bool {
+        matches!(&self.kind, PlaceKind::Object(address) if address.is_virtual_hosted || address.proxy.is_some())
     }
 }
 
@@ -117,10 +131,14 @@ fn parse_object(address: &str) -> Result<ObjectAddress, String> {
         return Err("the address has a `#`".to_owned());
     }
     let (bucket, key) = parse_object_path(address)?;
-    let (region, authority) = parse_options(&url)?;
+    let [region, authority, style, proxy] = parse_options(&url)?;
+    let region = parse_region(region)?;
+    let authority = authority.map(|path| parse_certificate_file(path, &url)).transpose()?;
+    let is_virtual_hosted = style.map(|style| check_style(&style, &bucket, &url)).transpose()?.is_some();
+    let proxy = proxy.map(|proxy| parse_proxy(&proxy, &url)).transpose()?;
     url.set_path("");
     url.set_query(None);
-    Ok(ObjectAddress { endpoint: url, bucket, key, region, authority })
+    Ok(ObjectAddress { endpoint: url, bucket, key, region, authority, is_virtual_hosted, proxy })
 }
 
 /// Bucket and key, from the text as it was written: `Url` would already have resolved `..`.
@@ -142,32 +160,66 @@ fn parse_object_path(address: &str) -> Result<(String, String), String> {
     Ok((bucket.to_owned(), key.to_owned()))
 }
 
-/// Region and authority.
-fn parse_options(url: &Url) -> Result<(String, Option<PathBuf>), String> {
-    let (mut region, mut authority) = (None, None);
+/// The values of the options `region`, `ca`, `style` and `proxy`.
+fn parse_options(url: &Url) -> Result<[Option<String>; 4], String> {
+    const NAMES: [&str; 4] = ["region", "ca", "style", "proxy"];
+    let mut values = [const { None }; 4];
     for (name, value) in url.query_pairs() {
-        let option = match &*name {
-            "region" => &mut region,
-            "ca" => &mut authority,
-            _ => return Err(format!("the option {name:?} is unknown; there are `region` and `ca`")),
+        let Some(index) = NAMES.iter().position(|known| *known == name) else {
+            return Err(format!("the option {name:?} is unknown; the options are {}", NAMES.join(", ")));
         };
-        if option.replace(value.into_owned()).is_some() {
+        if values[index].replace(value.into_owned()).is_some() {
             return Err(format!("the option {name:?} is there twice"));
         }
     }
+    Ok(values)
+}
+
+fn parse_region(region: Option<String>) -> Result<String, String> {
     let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
     if region.is_empty() || !region.chars().all(|char| char.is_ascii_alphanumeric() || char == '-') {
         return Err(format!("{region:?} is no region"));
     }
-    if let Some(path) = &authority {
-        if !Path::new(path).is_absolute() {
-            return Err(format!("the certificate file {path:?} is not absolute"));
-        }
-        if url.scheme() != "https" {
-            return Err("`ca` is for https alone".to_owned());
-        }
+    Ok(region)
+}
+
+fn parse_certificate_file(path: String, store: &Url) -> Result<PathBuf, String> {
+    if !Path::new(&path).is_absolute() {
+        return Err(format!("the certificate file {path:?} is not absolute"));
     }
-    Ok((region, authority.map(PathBuf::from)))
+    if store.scheme() != "https" {
+        return Err("`ca` is for https alone".to_owned());
+    }
+    Ok(path.into())
+}
+
+fn check_style(style: &str, bucket: &str, store: &Url) -> Result<(), String> {
+    if style != "virtual-hosted" {
+        return Err("the only style is `virtual-hosted`; omit the option for path-style requests".to_owned());
+    }
+    if store.domain().is_none() {
+        return Err("`style=virtual-hosted` needs a host name, not an IP address".to_owned());
+    }
+    if bucket.contains(|char: char| char == '_' || char.is_ascii_uppercase()) {
+        return Err(format!("the bucket {bucket:?} cannot be part of a host name"));
+    }
+    Ok(())
+}
+
+/// The error never repeats the text, which may contain a password.
+fn parse_proxy(text: &str, store: &Url) -> Result<Uri, String> {
+    if store.scheme() != "https" {
+        return Err("`proxy` is for https alone".to_owned());
+    }
+    if text.contains('@') {
+        return Err("a proxy that needs credentials is not supported".to_owned());
+    }
+    let is_origin =
+        |uri: &Uri| uri.scheme_str() == Some("http") && uri.path_and_query().is_none_or(|rest| rest == "/");
+    text.parse()
+        .ok()
+        .filter(is_origin)
+        .ok_or_else(|| "the proxy must have the form http://HOST:PORT".to_owned())
 }
 
 #[cfg(test)]
@@ -176,7 +228,7 @@ mod tests {
 
     fn object(text: &str) -> ObjectAddress {
         match Place::parse(text).unwrap().kind {
-            PlaceKind::Object(address) => address,
+            PlaceKind::Object(address) => *address,
             PlaceKind::Directory(path) | PlaceKind::Disk(path) => panic!("{text} is {path:?}"),
         }
     }
@@ -230,6 +282,13 @@ mod tests {
             ("s3:https://host/bucket/key?region=a&region=b", "twice"),
             ("s3:https://host/bucket/key?region=a/b", "no region"),
             ("s3:https://host/bucket/key?ca=s3.pem", "not absolute"),
+            ("s3:https://host/bucket/key?style=dns", "only style is `virtual-hosted`"),
+            ("s3:https://10.0.0.7/bucket/key?style=virtual-hosted", "needs a host name"),
+            ("s3:https://host/My_Bucket/key?style=virtual-hosted", "cannot be part of a host name"),
+            ("s3:https://host/bucket/key?proxy=squid:3128", "http://HOST:PORT"),
+            ("s3:https://host/bucket/key?proxy=https://squid", "http://HOST:PORT"),
+            ("s3:https://host/bucket/key?proxy=http://squid/path", "http://HOST:PORT"),
+            ("s3:http://host/bucket/key?proxy=http://squid", "https alone"),
             ("s3:http://host/bucket/key?ca=/s3.pem", "https alone"),
         ] {
             let error = Place::parse(text).unwrap_err();
@@ -240,7 +299,23 @@ mod tests {
 
     #[test]
     fn a_password_in_an_address_is_refused_and_not_repeated() {
-        let error = Place::parse("s3:https://key:hunter2@host/bucket/key").unwrap_err().to_string();
-        assert!(error.contains("credentials") && !error.contains("hunter2"), "{error}");
+        for text in
+            ["s3:https://key:hunter2@host/bucket/key", "s3:https://host/b/k?proxy=http://me:hunter2@squid"]
+        {
+            let error = Place::parse(text).unwrap_err().to_string();
+            assert!(error.contains("credentials") && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_the_options_that_protocol_2_lacks_need_protocol_3() {
+        for (options, is_new) in [
+            ("region=eu&ca=/s3.pem", false),
+            ("style=virtual-hosted", true),
+            ("proxy=http://squid:3128", true),
+        ] {
+            let place = Place::parse(&format!("s3:https://host/bucket/key?{options}")).unwrap();
+            assert_eq!(place.needs_protocol_3(), is_new, "{options}");
+        }
     }
 }

@@ -1,12 +1,12 @@
 //! Reading and changing the record of an open place.
 
+use crate::StorageError;
 use crate::directory::{Directory, FileVersion};
 use crate::disk::Disk;
 use crate::object::ObjectStore;
 use crate::place::{Place, PlaceKind};
 use crate::record::{RECORD_BYTES_MAX, WriterTag, decode, encode, random_tag};
 use crate::turns::{Turn, Turns};
-use crate::{StorageError, credentials::read_credentials};
 use std::fmt;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -93,7 +93,6 @@ impl Place {
                     let remedy = "name a file with the lines `access_key = …` and `secret_key = …`";
                     failed(("an object store needs credentials".to_owned(), remedy.to_owned()))
                 })?;
-                let credentials = read_credentials(credentials).map_err(failed)?;
                 Backend::Object(Box::new(
                     ObjectStore::new(self.to_string(), address, credentials).map_err(failed)?,
                 ))
@@ -106,6 +105,30 @@ impl Place {
 impl VoteStorage {
     pub(crate) fn new(place: String, turns: Turns, backend: Backend) -> Self {
         Self { place, turns, backend, latest_tag: Mutex::new(None) }
+    }
+
+    /// Reads the credentials file of an object store again, so that rotated keys are used before the old ones expire.
+    /// Blocks on the local file system.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`]. The previous credentials stay in use.
+    pub fn reload_credentials(&self) -> Result<(), StorageError> {
+        match &self.backend {
+            Backend::Object(store) => store.reload_credentials(),
+            Backend::Directory(_) | Backend::Disk(_) => Ok(()),
+        }
+    }
+
+    /// Closes the connections to an object store and reads the trusted certificates again, for use after a failed access.
+    /// Blocks on the local file system.
+    ///
+    /// # Errors
+    /// [`StorageError::Failed`]. Nothing has changed.
+    pub fn reconnect(&self) -> Result<(), StorageError> {
+        match &self.backend {
+            Backend::Object(store) => store.reconnect(),
+            Backend::Directory(_) | Backend::Disk(_) => Ok(()),
+        }
     }
 
     /// Reads the record, in an access that begins now.
@@ -125,7 +148,7 @@ impl VoteStorage {
                     Ok((VersionKind::Block(block), content))
                 }
                 Backend::Object(store) => {
-                    let (etag, content) = store.read(turn).await?.unzip();
+                    let (etag, content) = store.read().await?.unzip();
                     Ok((VersionKind::Object(etag), content))
                 }
             }
@@ -171,7 +194,7 @@ impl VoteStorage {
                     Ok(version.map(|version| VersionKind::File(Some(version))))
                 }
                 (Backend::Object(store), VersionKind::Object(etag)) => {
-                    let etag = store.replace(turn, etag.as_deref(), content).await?;
+                    let etag = store.replace(etag.as_deref(), content).await?;
                     Ok(etag.map(|etag| VersionKind::Object(Some(etag))))
                 }
                 (Backend::Disk(disk), VersionKind::Block(block)) => {

@@ -16,6 +16,8 @@ pub struct Trial {
     pub slowest_ms: u64,
     /// The median of 5, in milliseconds, rounded up.
     pub median_ms: u64,
+    /// The median of 5 reads on a new connection, in milliseconds, rounded up. 0 for a directory or disk.
+    pub cold_ms: u64,
 }
 
 impl VoteStorage {
@@ -26,15 +28,54 @@ impl VoteStorage {
     /// # Errors
     /// [`StorageError::Unsuitable`] with the reason if the place breaks a rule, or else as for a read.
     pub async fn try_out(&self, deadline: Instant) -> Result<Trial, StorageError> {
+        self.until(deadline, self.prepare_trial()).await?;
         let scratch = self.scratch()?;
-        let tried = scratch.measured_rounds(deadline).await;
+        // Concurrently, because slow connections already bring the rounds close to the deadline.
+        let (tried, cold_times) =
+            tokio::join!(scratch.measured_rounds(deadline), self.until(deadline, self.sorted_cold_times()));
         let removed = self.until(deadline, scratch.remove()).await;
         let mut times = tried?;
         removed?;
         times.sort_unstable();
         let in_ms = |time: Duration| u64::try_from(time.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
         let slowest_ms = times.last().copied().map_or(0, in_ms);
-        Ok(Trial { slowest_ms, median_ms: times.get(times.len() / 2).copied().map_or(0, in_ms) })
+        let median_ms = |sorted: &[Duration]| sorted.get(sorted.len() / 2).copied().map_or(0, in_ms);
+        Ok(Trial { slowest_ms, median_ms: median_ms(&times), cold_ms: median_ms(&cold_times?) })
+    }
+
+    /// Refuses a disk that is shared with other data, and finds the form of `If-Match` that a store expects.
+    async fn prepare_trial(&self) -> Result<(), StorageError> {
+        match &self.backend {
+            Backend::Directory(_) => Ok(()),
+            Backend::Disk(disk) => match disk.probe(self.turn().await?).await? {
+                true => Err(self.unsuitable(
+                    "its disk has other partitions; a SCSI reservation covers a whole disk, so the vote needs a disk \
+                     of its own",
+                )),
+                false => Ok(()),
+            },
+            Backend::Object(store) => {
+                let scratch = store.scratch().map_err(|error| self.no_random_bytes(&error))?;
+                let rewritten = scratch.time_rewrite().await;
+                let removed = scratch.remove().await;
+                match rewritten {
+                    // The rounds of the trial name the broken rule more precisely.
+                    Ok(_) | Err(StorageError::Unsuitable { .. }) => removed,
+                    Err(error) => Err(error),
+                }
+            }
+        }
+    }
+
+    async fn sorted_cold_times(&self) -> Result<Vec<Duration>, StorageError> {
+        let mut times = Vec::new();
+        if let Backend::Object(store) = &self.backend {
+            for _ in 0..ROUNDS {
+                times.push(store.time_cold_read().await?);
+            }
+        }
+        times.sort_unstable();
+        Ok(times)
     }
 
     /// An empty record beside this one.
@@ -63,7 +104,7 @@ impl VoteStorage {
         let turn = self.turn().await?;
         match &self.backend {
             Backend::Directory(directory) => directory.remove(turn).await,
-            Backend::Object(store) => store.remove(turn).await,
+            Backend::Object(store) => store.remove().await,
             Backend::Disk(disk) => disk.remove(turn).await,
         }
     }

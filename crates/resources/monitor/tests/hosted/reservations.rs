@@ -171,5 +171,6 @@ async fn changes_only_what_was_read(devices: [&str; 2]) {
     assert!(matches!(replaced, vote_storage::Replacement::Replaced(_)));
     let refused = second.replace(&at_second.version, b"two", deadline()).await.unwrap();
     assert_eq!(refused, vote_storage::Replacement::Changed);
+    assert!(!second.probe(deadline()).await.unwrap().shares_disk);
     assert_eq!(second.read(deadline()).await.unwrap().record.as_deref(), Some(&b"one"[..]));
 }

@@ -140,6 +140,21 @@ impl NumberedFiles {
         Ok(Some(FileVersion::new(next, content)))
     }
 
+    /// Reads the newest state, then writes, links and syncs a copy of it under temporary names, as a change does.
+    pub(crate) fn probe(&mut self) -> Result<(), FolderProblem> {
+        // An empty file would fit on a full file system.
+        let content = self.read()?.map_or_else(|| vec![0], |(_, content)| content);
+        let folder = OpenFolder::open(&self.path)?;
+        let (file, link) = (unpublished_name()?, unpublished_name()?);
+        let written = folder
+            .write(&file, &content)
+            .and_then(|()| folder.link(&file, &link))
+            .and_then(|()| folder.sync());
+        // A file that is left behind is removed a day later.
+        let _ = (folder.remove(&file), folder.remove(&link));
+        written
+    }
+
     /// Gives a written file its number. False if the number belongs to another file.
     fn publish(
         &self,

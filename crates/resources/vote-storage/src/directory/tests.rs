@@ -257,6 +257,8 @@ fn read_only_and_full_folders_are_named() {
         let version = block_on(read(&storage)).version;
         let error = block_on(storage.replace(&version, b"b", soon())).unwrap_err().to_string();
         assert!(error.contains("it is full") && error.contains("df -h"), "{error}");
+        let error = block_on(storage.probe(soon())).unwrap_err().to_string();
+        assert!(error.contains("it is full"), "{error}");
         assert_eq!(block_on(read(&storage)).record.as_deref(), Some(b"a".as_slice()));
     });
     disk.free().unwrap();
@@ -266,7 +268,20 @@ fn read_only_and_full_folders_are_named() {
         let version = block_on(read(&storage)).version;
         let error = block_on(storage.replace(&version, b"b", soon())).unwrap_err().to_string();
         assert!(error.contains("read-only"), "{error}");
+        let error = block_on(storage.probe(soon())).unwrap_err().to_string();
+        assert!(error.contains("read-only"), "{error}");
     });
+}
+
+#[tokio::test]
+async fn a_probe_changes_no_version_and_leaves_no_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    change(&storage, b"a").await;
+    let before = read(&storage).await;
+    assert!(!storage.probe(soon()).await.unwrap().shares_disk);
+    assert_eq!(read(&storage).await, before);
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {

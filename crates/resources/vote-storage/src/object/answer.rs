@@ -70,7 +70,13 @@ pub(super) fn refusal(answer: &Answer) -> (String, String) {
         "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidAccessKey" => {
             "correct access_key and secret_key in the credentials file".to_owned()
         }
-        "AccessDenied" => "allow this key to read, write and delete objects in the bucket".to_owned(),
+        "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired" => {
+            "renew the keys and session_token in the credentials file".to_owned()
+        }
+        // Without s3:ListBucket, Amazon S3 reports a missing object as 403 instead of 404.
+        "AccessDenied" => "allow this key s3:ListBucket on the bucket, and s3:GetObject, s3:PutObject and \
+                           s3:DeleteObject on KEY and KEY.trial-*"
+            .to_owned(),
         "NoSuchBucket" => "create the bucket, or correct its name".to_owned(),
         "NotImplemented" => "use a store with conditional writes (If-Match)".to_owned(),
         _ => match &answer.region {
@@ -108,6 +114,8 @@ mod tests {
                 "NoSuchBucket",
                 "create the bucket",
             ),
+            (answer(403, None, denied), "AccessDenied", "s3:ListBucket"),
+            (answer(400, None, "<Error><Code>ExpiredToken</Code></Error>"), "ExpiredToken", "session_token"),
             (answer(403, None, EXPIRED), "Request has expired", "timedatectl"),
             (answer(301, Some("eu-west-1"), ""), "status 301", "?region=eu-west-1"),
             (answer(503, None, "<html>busy"), "status 503", "log of the store"),

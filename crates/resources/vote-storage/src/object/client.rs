@@ -1,73 +1,81 @@
-//! HTTP requests to a store, over connections that stay open.
+//! HTTP requests to a store, over persistent connections.
+//!
+//! Raft cancels a request after a heartbeat interval, which can be less than a new connection takes, and cancelling a
+//! request closes its connection. So each request runs in a task of its own and completes even if its caller has given up.
+//! The caller's next attempt then finds an open connection.
 
 use super::answer::Answer;
+use super::resolver::Resolver;
+use super::tls::client_config;
 use crate::place::ObjectAddress;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::header::{ETAG, HeaderName};
-use hyper::{Method, Request};
+use hyper::{Method, Request, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{HttpConnector, capture_connection};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::error::Error;
-use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tower_service::Service;
 
 /// The longest body that is read, in bytes: a record, or an error with its explanation.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// For how long a connection is tried after the request that wanted it was given up.
-const CONNECT: Duration = Duration::from_secs(10);
+/// The time limit for a TCP connection. It is divided among the host's addresses, so that a dead one is skipped.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// For how long an unused connection is kept: shorter than any server keeps one, because a request that meets the end of
-/// its connection fails.
-const IDLE: Duration = Duration::from_secs(3);
+/// The time limit for a request, including its connection, whether or not the caller still waits.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A client for one store.
+/// Longer than the interval between two checks by one node, which therefore keep a connection open if the server allows it.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The most requests that may outlive their callers. Further ones are cancelled with their callers.
+const DETACHED_REQUESTS_MAX: usize = 16;
+
+/// A client for one store. Clones share their connections.
 #[derive(Clone)]
-pub(super) struct StoreClient(Client<HttpsConnector<HttpConnector<Resolver>>, Full<Bytes>>);
+pub(super) struct StoreClient {
+    pool: Client<HttpsConnector<TcpConnector>, Full<Bytes>>,
+    connector: HttpsConnector<TcpConnector>,
+    detached: Arc<Semaphore>,
+}
 
 impl StoreClient {
     /// The error is the problem and the next step.
-    pub(super) fn new(address: &ObjectAddress) -> Result<Self, (String, String)> {
-        let roots = match &address.authority {
-            Some(path) => authorities_in(path)?,
-            None if address.endpoint.scheme() == "https" => system_authorities()?,
-            None => RootCertStore::empty(),
-        };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| (format!("cannot use TLS: {error}"), "report this as a bug".to_owned()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let mut connector = HttpConnector::new_with_resolver(Resolver(Arc::new(Semaphore::new(1))));
-        connector.set_connect_timeout(Some(CONNECT));
-        connector.set_nodelay(true);
-        connector.enforce_http(false);
+    pub(super) fn new(address: &ObjectAddress, resolver: Resolver) -> Result<Self, (String, String)> {
+        let mut http = HttpConnector::new_with_resolver(resolver);
+        http.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        http.set_nodelay(true);
+        http.enforce_http(false);
         let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(config)
+            .with_tls_config(client_config(address)?)
             .https_or_http()
             .enable_http1()
-            .wrap_connector(connector);
-        let mut client = Client::builder(TokioExecutor::new());
-        client.pool_idle_timeout(IDLE).pool_max_idle_per_host(2).pool_timer(TokioTimer::new());
-        Ok(Self(client.build(connector)))
+            .wrap_connector(TcpConnector { http, proxy: address.proxy.clone() });
+        Ok(Self::with_connector(connector, Arc::new(Semaphore::new(DETACHED_REQUESTS_MAX))))
     }
 
-    /// Sends a request and reads the whole answer. The error is the problem and the next step.
+    fn with_connector(connector: HttpsConnector<TcpConnector>, detached: Arc<Semaphore>) -> Self {
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder.pool_idle_timeout(IDLE_TIMEOUT).pool_max_idle_per_host(2).pool_timer(TokioTimer::new());
+        Self { pool: builder.build(connector.clone()), connector, detached }
+    }
+
+    /// A client for the same store that has no open connection yet.
+    pub(super) fn without_connections(&self) -> Self {
+        Self::with_connector(self.connector.clone(), self.detached.clone())
+    }
+
+    /// Sends a request and reads the whole response. The error is the problem and the next step.
     pub(super) async fn send(
         &self,
         method: Method,
@@ -79,10 +87,32 @@ impl StoreClient {
         for (name, value) in headers {
             request = request.header(name, *value);
         }
-        let mut request = request.body(Full::new(body)).map_err(|error| unanswered(&error))?;
-        let connection = capture_connection(&mut request);
-        let answer = self.0.request(request).await.map_err(|error| unanswered(&error))?;
-        let (head, body) = answer.into_parts();
+        let request = request.body(Full::new(body)).map_err(|error| unanswered(&error))?;
+        let client = self.clone();
+        let exchange = async move {
+            let response = tokio::time::timeout(REQUEST_TIMEOUT, client.exchange(request)).await;
+            response.unwrap_or_else(|elapsed| Err(unanswered(&elapsed)))
+        };
+        let Ok(permit) = self.detached.clone().try_acquire_owned() else { return exchange.await };
+        let task = tokio::spawn(async move {
+            let _permit = permit;
+            exchange.await
+        });
+        task.await.unwrap_or_else(|error| Err(unanswered(&error)))
+    }
+
+    async fn exchange(&self, mut request: Request<Full<Bytes>>) -> Result<Answer, (String, String)> {
+        let retry = (request.method() == Method::GET).then(|| request.clone());
+        let mut connection = capture_connection(&mut request);
+        let response = match (self.pool.request(request).await, retry) {
+            // The server may have closed an idle connection just as it was reused.
+            (Err(error), Some(mut retry)) if !error.is_connect() => {
+                connection = capture_connection(&mut retry);
+                self.pool.request(retry).await
+            }
+            (response, _) => response,
+        };
+        let (head, body) = response.map_err(|error| unanswered(&error))?.into_parts();
         if !head.status.is_success() {
             // Some servers (MinIO) close the connection after a refusal without saying so.
             if let Some(connection) = connection.connection_metadata().as_ref() {
@@ -119,57 +149,29 @@ fn unanswered(error: &(dyn Error + 'static)) -> (String, String) {
     (format!("no answer: {}", texts.join(": ")), remedy.to_owned())
 }
 
-fn system_authorities() -> Result<RootCertStore, (String, String)> {
-    let mut roots = RootCertStore::empty();
-    // Some systems list certificates that no program can read. One that is missed is named when it is needed.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() {
-        let remedy =
-            "install them (apt-get install ca-certificates), or name a file in the address: ?ca=/path.pem";
-        return Err(("this system has no certificates of authorities".to_owned(), remedy.to_owned()));
-    }
-    Ok(roots)
-}
-
-fn authorities_in(path: &Path) -> Result<RootCertStore, (String, String)> {
-    let failed = |error: &dyn std::fmt::Display| {
-        let problem = format!("the certificate file {} cannot be used: {error}", path.display());
-        (problem, "write the authority's certificate into it, in PEM format".to_owned())
-    };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(path).map_err(|error| failed(&error))? {
-        let certificate = certificate.map_err(|error| failed(&error))?;
-        roots.add(certificate).map_err(|error| failed(&error))?;
-    }
-    if roots.is_empty() {
-        return Err(failed(&"it has no certificate"));
-    }
-    Ok(roots)
-}
-
-/// Looks up host names, one at a time: a look-up cannot be ended, so each one that hangs keeps a thread.
+/// Opens a TCP connection to the store, directly or through an HTTP proxy (`CONNECT`).
 #[derive(Clone)]
-struct Resolver(Arc<Semaphore>);
+struct TcpConnector {
+    http: HttpConnector<Resolver>,
+    proxy: Option<Uri>,
+}
 
-impl Service<Name> for Resolver {
-    type Response = std::vec::IntoIter<SocketAddr>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
+impl Service<Uri> for TcpConnector {
+    type Response = TokioIo<TcpStream>;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.http.poll_ready(context).map_err(Into::into)
     }
 
-    fn call(&mut self, name: Name) -> Self::Future {
-        let turns = self.0.clone();
+    fn call(&mut self, store: Uri) -> Self::Future {
+        let Self { mut http, proxy } = self.clone();
         Box::pin(async move {
-            let turn = turns.acquire_owned().await.map_err(io::Error::other)?;
-            let look_up = move || {
-                let addresses = (name.as_str(), 0).to_socket_addrs();
-                drop(turn);
-                addresses
-            };
-            tokio::task::spawn_blocking(look_up).await?
+            match proxy {
+                Some(proxy) => Ok(Tunnel::new(proxy, http).call(store).await?),
+                None => Ok(http.call(store).await?),
+            }
         })
     }
 }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -31,6 +32,16 @@ pub(super) enum Fault {
     HasNoETags,
     /// Refuses all changes, as if somebody else had made one.
     RefusesChanges,
+    /// The key lacks `s3:PutObject`.
+    DeniesWrites,
+    /// Compares `If-Match` with the `ETag` without its quotation marks, as some versions of Ceph do.
+    ExpectsUnquotedETags,
+    /// Refuses every quoted `ETag` in `If-Match`, and ignores an unquoted one.
+    IgnoresUnquotedETags,
+    /// Takes this long to set up a connection.
+    ConnectsSlowly(Duration),
+    /// Closes the connection instead of answering the next request.
+    DropsOneRequest,
     /// Answers everything with this status and body.
     Refuses(u16, &'static str),
 }
@@ -40,6 +51,8 @@ struct State {
     fault: Fault,
     /// So many connections were accepted.
     connections: u32,
+    /// The path and query of the latest request.
+    latest_uri: String,
     /// The latest contents of each object. An object that was removed has none.
     objects: BTreeMap<String, Vec<Bytes>>,
 }
@@ -55,8 +68,12 @@ impl MockStore {
     pub(super) async fn start(tls: Option<TlsAcceptor>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let state =
-            Arc::new(Mutex::new(State { fault: Fault::None, connections: 0, objects: BTreeMap::new() }));
+        let state = Arc::new(Mutex::new(State {
+            fault: Fault::None,
+            connections: 0,
+            latest_uri: String::new(),
+            objects: BTreeMap::new(),
+        }));
         let mut server = JoinSet::new();
         let for_server = state.clone();
         server.spawn(async move {
@@ -66,6 +83,10 @@ impl MockStore {
                 for_server.lock().unwrap().connections += 1;
                 let (state, tls) = (for_server.clone(), tls.clone());
                 connections.spawn(async move {
+                    let fault = state.lock().unwrap().fault;
+                    if let Fault::ConnectsSlowly(delay) = fault {
+                        tokio::time::sleep(delay).await;
+                    }
                     match tls {
                         None => serve(stream, state).await,
                         Some(tls) => {
@@ -86,6 +107,10 @@ impl MockStore {
 
     pub(super) fn connections(&self) -> u32 {
         self.state.lock().unwrap().connections
+    }
+
+    pub(super) fn latest_uri(&self) -> String {
+        self.state.lock().unwrap().latest_uri.clone()
     }
 
     /// The keys of all objects.
@@ -115,13 +140,18 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> io::Res
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let fault = state.lock().unwrap().fault;
+    state.lock().unwrap().latest_uri = head.uri.to_string();
+    if fault == Fault::DropsOneRequest {
+        state.lock().unwrap().fault = Fault::None;
+        return Err(io::ErrorKind::ConnectionReset.into());
+    }
     if fault == Fault::Hangs {
         std::future::pending::<()>().await;
     }
     if let Fault::Refuses(status, body) = fault {
         return Ok(response(status, None, body));
     }
-    if !is_signed(&head) {
+    if !is_signed(&head) || (fault == Fault::DeniesWrites && head.method == Method::PUT) {
         return Ok(response(403, None, "<Error><Code>AccessDenied</Code></Error>"));
     }
     let answer = state.lock().unwrap().carry_out(&head, &body);
@@ -156,7 +186,12 @@ impl State {
             Method::PUT => {
                 let expected = |name| head.headers.get(name).map(|value| value.to_str().unwrap());
                 let etag = contents.last().map(etag);
-                let holds = expected(IF_MATCH).is_none_or(|expected| etag.as_deref() == Some(expected))
+                let matches = |expected: &str| match fault {
+                    Fault::ExpectsUnquotedETags => etag == Some(format!("\"{expected}\"")),
+                    Fault::IgnoresUnquotedETags => !expected.starts_with('"'),
+                    _ => etag.as_deref() == Some(expected),
+                };
+                let holds = expected(IF_MATCH).is_none_or(matches)
                     && (expected(IF_NONE_MATCH).is_none() || etag.is_none());
                 if fault == Fault::RefusesChanges || (!holds && fault != Fault::IgnoresConditions) {
                     return response(412, None, "<Error><Code>PreconditionFailed</Code></Error>");

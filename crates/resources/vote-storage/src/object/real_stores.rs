@@ -66,7 +66,7 @@ fn soon() -> Instant {
 async fn takes_changes(storage: &VoteStorage) -> bool {
     let Backend::Object(store) = &storage.backend else { panic!("it is an object store") };
     let deadline = Instant::now() + Duration::from_secs(1);
-    let url = CreateBucket::new(&store.bucket, &store.credentials).sign(Duration::from_secs(60));
+    let url = CreateBucket::new(&store.bucket, &store.session().credentials).sign(Duration::from_secs(60));
     let created = store.send(Method::PUT, url.as_str(), &[], Bytes::new());
     let _ = tokio::time::timeout_at(deadline, created).await;
     let Ok(found) = storage.read(deadline).await else { return false };
@@ -77,6 +77,11 @@ async fn check_promises() {
     let (one, other) = (open(), open());
     let trial = one.try_out(soon()).await.unwrap();
     println!("a vote takes {} ms, the slowest of 5 {} ms", trial.median_ms, trial.slowest_ms);
+    for storage in [&one, &other] {
+        let before = storage.read(soon()).await.unwrap().version;
+        println!("{:?}", storage.probe(soon()).await.unwrap().latency);
+        assert_eq!(storage.read(soon()).await.unwrap().version, before, "a probe does not change the record");
+    }
     // SeaweedFS lets the loser wait for a second.
     for round in 0..10 {
         let version = one.read(soon()).await.unwrap().version;

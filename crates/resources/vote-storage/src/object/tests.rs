@@ -2,33 +2,28 @@
 
 use super::mock::{Fault, MockStore};
 use crate::{Found, Place, Replacement, StorageError, VoteStorage};
-use rcgen::{CertificateParams, Issuer, KeyPair};
-use rustls::pki_types::PrivateKeyDer;
 use std::io::Write as _;
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
 
 const SECRET: &str = "hunter2/hunter2";
 
-fn soon() -> Instant {
+pub(super) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
-fn open(place: &str) -> Result<VoteStorage, StorageError> {
+pub(super) fn open(place: &str) -> Result<VoteStorage, StorageError> {
     // With mode 0600.
     let mut credentials = tempfile::NamedTempFile::new().unwrap();
     write!(credentials, "access_key = AKIA\nsecret_key = {SECRET}\n").unwrap();
     Place::parse(place).unwrap().open(Some(credentials.path()))
 }
 
-fn open_mock(mock: &MockStore) -> VoteStorage {
+pub(super) fn open_mock(mock: &MockStore) -> VoteStorage {
     open(&format!("s3:http://{}/bucket/vote", mock.address)).unwrap()
 }
 
-async fn read(storage: &VoteStorage) -> Found {
+pub(super) async fn read(storage: &VoteStorage) -> Found {
     storage.read(soon()).await.unwrap()
 }
 
@@ -189,43 +184,77 @@ async fn an_object_store_without_credentials_or_server_is_an_error() {
     assert!(error.contains("no answer") && error.contains("check that the store runs"), "{error}");
 }
 
-/// A server's certificate for 127.0.0.1, and its authority's in a file of the folder.
-fn tls_server(folder: &Path) -> TlsAcceptor {
-    let mut authority = CertificateParams::new(Vec::new()).unwrap();
-    authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let authority_key = KeyPair::generate().unwrap();
-    let certificate = authority.self_signed(&authority_key).unwrap();
-    std::fs::write(folder.join("ca.pem"), certificate.pem()).unwrap();
-    let key = KeyPair::generate().unwrap();
-    let server = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-    let server = server.signed_by(&key, &Issuer::new(authority, authority_key)).unwrap();
-    let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![server.der().clone()], key)
-        .unwrap();
-    TlsAcceptor::from(Arc::new(config))
+#[tokio::test]
+async fn a_probe_detects_a_store_that_can_be_read_but_not_written() {
+    let mock = MockStore::start(None).await;
+    let storage = open_mock(&mock);
+    mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
+    let before = read(&storage).await;
+    storage.probe(soon()).await.unwrap();
+    mock.set_fault(Fault::DeniesWrites);
+    let error = storage.probe(soon()).await.unwrap_err().to_string();
+    assert!(error.contains("s3:PutObject"), "{error}");
+    mock.set_fault(Fault::RefusesChanges);
+    assert!(matches!(storage.probe(soon()).await, Err(StorageError::Unsuitable { .. })));
+    mock.set_fault(Fault::None);
+    storage.probe(soon()).await.unwrap();
+    assert_eq!(read(&storage).await, before);
+    assert_eq!(mock.keys(), ["/bucket/vote", "/bucket/vote.trial-probe"]);
 }
 
 #[tokio::test]
-async fn a_private_authority_is_trusted_if_the_place_names_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let mock = MockStore::start(Some(tls_server(folder.path()))).await;
-    let address = format!("s3:https://{}/bucket/vote", mock.address);
-    let with_authority = |name: &str| open(&format!("{address}?ca={}", folder.path().join(name).display()));
-    let storage = with_authority("ca.pem").unwrap();
-    let version = read(&storage).await.version;
-    assert!(matches!(storage.replace(&version, b"a", soon()).await.unwrap(), Replacement::Replaced(_)));
-    std::fs::create_dir(folder.path().join("other")).unwrap();
-    tls_server(&folder.path().join("other"));
-    let error = with_authority("other/ca.pem").unwrap().read(soon()).await.unwrap_err().to_string();
-    assert!(error.contains("certificate"), "{error}");
-    std::fs::write(folder.path().join("empty.pem"), "").unwrap();
-    for name in ["empty.pem", "missing.pem"] {
-        let error = with_authority(name).unwrap_err().to_string();
-        assert!(error.contains(name) && error.contains("PEM"), "{error}");
+async fn a_store_that_expects_unquoted_etags_can_hold_the_vote() {
+    let mock = MockStore::start(None).await;
+    mock.set_fault(Fault::ExpectsUnquotedETags);
+    open_mock(&mock).try_out(soon()).await.unwrap();
+    // A restarted daemon learns the form from its first probe.
+    let storage = open_mock(&mock);
+    mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
+    // The store is upgraded in the second round.
+    for fault in [Fault::ExpectsUnquotedETags, Fault::None] {
+        mock.set_fault(fault);
+        storage.probe(soon()).await.unwrap();
+        let version = read(&storage).await.version;
+        assert!(matches!(storage.replace(&version, b"b", soon()).await.unwrap(), Replacement::Replaced(_)));
+        assert_eq!(storage.replace(&version, b"late", soon()).await.unwrap(), Replacement::Changed);
+    }
+}
+
+#[tokio::test]
+async fn an_etag_form_that_the_store_ignores_is_never_used_for_the_record() {
+    let mock = MockStore::start(None).await;
+    mock.set_fault(Fault::IgnoresUnquotedETags);
+    let storage = open_mock(&mock);
+    mock.put("/bucket/vote", &crate::record::encode(&[1; 16], b"a"));
+    let outdated = read(&storage).await.version;
+    mock.put("/bucket/vote", &crate::record::encode(&[2; 16], b"b"));
+    assert!(matches!(storage.try_out(soon()).await, Err(StorageError::Unsuitable { .. })));
+    let error = storage.probe(soon()).await.unwrap_err().to_string();
+    assert!(error.contains("ignores it"), "{error}");
+    assert_eq!(storage.replace(&outdated, b"late", soon()).await.unwrap(), Replacement::Changed);
+}
+
+#[tokio::test]
+async fn a_rotated_session_token_is_used_after_a_reload() {
+    let mock = MockStore::start(None).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let write = |token: &str| {
+        std::fs::write(file.path(), format!("access_key = ASIA\nsecret_key = s\nsession_token = {token}\n"))
+            .unwrap();
+    };
+    write("first");
+    let place = Place::parse(&format!("s3:http://{}/bucket/vote", mock.address)).unwrap();
+    let storage = place.open(Some(file.path())).unwrap();
+    for (written, is_valid, sent) in
+        [("first", true, "first"), ("second", true, "second"), ("", false, "second")]
+    {
+        write(written);
+        assert_eq!(storage.reload_credentials().is_ok(), is_valid);
+        read(&storage).await;
+        assert!(
+            mock.latest_uri().contains(&format!("X-Amz-Security-Token={sent}&")),
+            "{}",
+            mock.latest_uri()
+        );
     }
 }

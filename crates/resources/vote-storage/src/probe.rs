@@ -1,0 +1,51 @@
+//! The periodic probe of a place that holds a vote: whether this node could write the record now, and how fast.
+//!
+//! Reads still succeed on a full or read-only file system, without write permission, and on a disk that another host has
+//! reserved. So the probe writes. It never changes the record or its version, which the other node may have cached: it
+//! writes a temporary file, a scratch object, or the record's block with the content that it already has.
+
+use crate::storage::Backend;
+use crate::{StorageError, VoteStorage};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The time that a place takes for a vote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Latency {
+    /// A read and a write, on an open connection.
+    pub warm: Duration,
+    /// A read on a new connection. Zero for a directory or disk, whose connection the kernel maintains.
+    pub cold: Duration,
+}
+
+/// The result of a successful probe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Probe {
+    /// The measured times.
+    pub latency: Latency,
+    /// The place is one of several partitions of a disk. No partition of such a disk can be reserved.
+    pub shares_disk: bool,
+}
+
+impl VoteStorage {
+    /// Tests that this node can write to the place, and measures it. The record stays as it is.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    pub async fn probe(&self, deadline: Instant) -> Result<Probe, StorageError> {
+        let probe = async {
+            let begun = Instant::now();
+            let shares_disk = match &self.backend {
+                Backend::Directory(directory) => directory.probe(self.turn().await?).await.map(|()| false)?,
+                Backend::Disk(disk) => disk.probe(self.turn().await?).await?,
+                Backend::Object(store) => {
+                    let warm = store.probe_object().time_rewrite().await?;
+                    let latency = Latency { warm, cold: store.time_cold_read().await? };
+                    return Ok(Probe { latency, shares_disk: false });
+                }
+            };
+            Ok(Probe { latency: Latency { warm: begun.elapsed(), cold: Duration::ZERO }, shares_disk })
+        };
+        self.until(deadline, probe).await
+    }
+}
