@@ -1,12 +1,15 @@
 //! The third vote of two nodes in a place that runs no code: the engine's way to it, and whether it can be relied on.
 //!
 //! * `settings`: how people set it, see it and clear it. `fence_vote`: fence devices that have it.
+//! * `health`: whether the checks in this file show that this node could vote with it.
 
 pub mod fence_vote;
+mod health;
 pub mod settings;
 
 use crate::node::{Node, TheEngine};
 use fence_vote::{SharedVote, is_fence};
+use health::Health;
 use model::NodeId;
 use model::stored::{Actor, ClusterState, Command, VotePlace};
 use node_data::clock;
@@ -16,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::engine::{BoxFuture, Role, Standing, VotePlaces};
 use tokio::time::Instant;
-use vote_storage::{Place, Replacement, Version, VoteStorage};
+use vote_storage::{Place, Probe, Replacement, StorageError, Version, VoteStorage};
 
 /// Between two looks at whether a check is due.
 const LOOK: Duration = Duration::from_millis(200);
@@ -33,40 +36,57 @@ const LIMIT: Duration = Duration::from_secs(5);
 /// So often the record gets a new number. A copy of an older one has no vote.
 const RENUMBER: Duration = Duration::from_secs(3600);
 
+/// The place that has the vote, and one that `quorum set` is testing.
+const OPEN_PLACES_MAX: usize = 2;
+
 /// An open place, and the version of its record that this node has seen last.
 struct OpenPlace {
     storage: VoteStorage,
     version: Mutex<Option<Version>>,
 }
 
+/// The address of a place, and its credentials file.
+type PlaceKey = (String, Option<model::AbsolutePath>);
+
 /// The way to the records of third votes.
 #[derive(Default)]
 pub struct Places {
-    /// The place that is open, by its text.
-    open: Mutex<BTreeMap<String, Arc<OpenPlace>>>,
+    open: Mutex<BTreeMap<PlaceKey, Arc<OpenPlace>>>,
     fence: SharedVote,
 }
 
 impl Places {
     fn open(&self, place: &VotePlace) -> Result<Arc<OpenPlace>, String> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = open.get(&place.at) {
+        let key = (place.at.clone(), place.credentials.clone());
+        if let Some(known) = open.get(&key) {
             return Ok(Arc::clone(known));
         }
         let parsed = Place::parse(&place.at).map_err(|error| error.to_string())?;
         let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
         let storage = parsed.open(credentials).map_err(|error| error.to_string())?;
         let opened = Arc::new(OpenPlace { storage, version: Mutex::default() });
-        // A former place needs no connection any more.
-        open.clear();
-        open.insert(place.at.clone(), Arc::clone(&opened));
+        if open.len() >= OPEN_PLACES_MAX {
+            open.clear();
+        }
+        open.insert(key, Arc::clone(&opened));
         Ok(opened)
     }
 
-    /// Forgets the keys of an object store, so that the next access reads them anew.
-    fn forget_keys(&self) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.retain(|at, _| !at.starts_with("s3:"));
+    /// Has an open place read files of this node again, on a thread that may block.
+    async fn reload(
+        &self,
+        place: &VotePlace,
+        reload: fn(&VoteStorage) -> Result<(), StorageError>,
+    ) -> Result<(), String> {
+        let opened = self.open(place)?;
+        let reloaded = tokio::task::spawn_blocking(move || reload(&opened.storage)).await;
+        reloaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    }
+
+    /// Tests that this node can write to the place, and measures it.
+    async fn probe(&self, place: &VotePlace) -> Result<Probe, String> {
+        self.open(place)?.storage.probe(Instant::now() + LIMIT).await.map_err(|error| error.to_string())
     }
 }
 
@@ -109,10 +129,11 @@ impl VotePlaces for Places {
     }
 }
 
-/// The result of the last check.
+/// The results of this node's checks of one place.
 struct Checked {
     voter: NodeId,
-    problem: Option<String>,
+    health: Health,
+    /// The time of the latest check.
     at: Instant,
     /// The turn in which it was made.
     turn: u64,
@@ -136,21 +157,48 @@ impl ThirdVote {
         self.places.fence.lock().end();
     }
 
-    /// Whether this member is a place that answered when it was asked last.
+    /// Whether this member is a place whose record could be read at the latest check. A place that is slow or refused a
+    /// write still counts, so that a failover tries it; [`Self::problem`] tells whether that can be relied on.
     pub fn is_up(&self, id: NodeId) -> bool {
         let is_missing = self.places.fence.lock().is_missing();
         // A confirmed fence counts even if the last check of the devices has failed.
         let is_held = self.places.fence.is_held();
         !is_missing
-            && self
-                .checked()
-                .as_ref()
-                .is_some_and(|checked| checked.voter == id && (is_held || checked.problem.is_none()))
+            && self.checked().as_ref().is_some_and(|checked| {
+                checked.voter == id && (is_held || checked.health.read_error.is_none())
+            })
     }
 
-    /// Why the place cannot be relied on.
+    /// Why this node cannot rely on the place: it cannot be read, cannot be written, or is too slow.
     pub fn problem(&self) -> Option<String> {
-        self.checked().as_ref()?.problem.clone()
+        self.checked().as_ref()?.health.problem()
+    }
+}
+
+/// The alarm for a vote on one of several partitions of a disk, which `quorum set` of earlier releases accepted.
+pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
+    let shares_disk = node.third_vote.checked().as_ref().is_some_and(|checked| checked.health.shares_disk);
+    let alarm = shares_disk.then(|| api::Alarm {
+        event: events::ThirdVoteUnusable::ENTRY.id,
+        node: node.name().to_string(),
+        text: "the third vote is on a disk with other partitions, which therefore cannot be reserved; move it to a \
+               disk of its own: `steadfast quorum set disk:DEVICE`"
+            .to_owned(),
+    });
+    alarm.into_iter().collect()
+}
+
+/// Updates the health of the place `voter`, and raises an event if that makes it unreliable.
+fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl FnOnce(&mut Health)) {
+    let new_problem = {
+        let mut checked = node.third_vote.checked();
+        let Some(checked) = checked.as_mut().filter(|checked| checked.voter == voter) else { return };
+        let was_reliable = checked.health.problem().is_none();
+        update(&mut checked.health);
+        checked.health.problem().filter(|_| was_reliable)
+    };
+    if let Some(problem) = new_problem {
+        node.log.raise(events::ThirdVoteUnusable { place: place.at.clone(), problem });
     }
 }
 
@@ -170,7 +218,10 @@ pub async fn check(node: Arc<Node>) {
             continue;
         }
         check_once(&node, &engine, (voter, place), turn).await;
-        if numbered.elapsed() > RENUMBER && !is_fence(place) && engine.standing().role == Role::Leader {
+        let has_failed =
+            node.third_vote.checked().as_ref().is_some_and(|last| last.health.renumber_error.is_some());
+        let is_outdated = numbered.elapsed() > RENUMBER && engine.standing().role == Role::Leader;
+        if (has_failed || is_outdated) && !is_fence(place) && node.third_vote.is_up(voter) {
             numbered = Instant::now();
             renumber(&node, &engine, (voter, place)).await;
         }
@@ -186,33 +237,55 @@ fn is_due(node: &Node, state: &ClusterState, voter: NodeId, turn: u64) -> bool {
     let place = there.iter().position(|id| Some(**id) == node.id()).unwrap_or(0);
     let is_own_turn = turn % (there.len().max(1) as u64) == place as u64;
     let awaits = node.confirmation.is_awaited.load(Ordering::Relaxed);
-    (is_own_turn && last.turn != turn) || (awaits && last.at.elapsed() > CHECK_SOON)
+    let early = if awaits { Some(CHECK_SOON) } else { last.health.early_check_interval() };
+    (is_own_turn && last.turn != turn) || early.is_some_and(|interval| last.at.elapsed() > interval)
 }
 
+/// Reads the record and, if that succeeds, probes whether it could be written in time.
 async fn check_once(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &VotePlace), turn: u64) {
-    let problem = problem_of(node, engine, place).await;
-    if is_fence(place) {
-        // They know nothing of what other nodes have done.
-    } else if problem.is_none() {
-        // Whoever forces a quorum replaces the record first.
-        node.confirmation.is_given.store(true, Ordering::Relaxed);
-    } else {
-        node.third_vote.places.forget_keys();
-    }
-    let checked = Checked { voter, problem: problem.clone(), at: Instant::now(), turn };
-    let before = node.third_vote.checked().replace(checked);
-    let was_well = before.is_none_or(|before| before.voter != voter || before.problem.is_none());
-    if let Some(problem) = problem.filter(|_| was_well) {
+    let read_error = problem_of(node, engine, place).await;
+    let is_readable = read_error.is_none();
+    let new_problem = {
+        let mut checked = node.third_vote.checked();
+        let last = checked.take().filter(|last| last.voter == voter);
+        let mut health = last.map(|last| last.health).unwrap_or_default();
+        let new_problem = read_error.clone().filter(|_| health.problem().is_none());
+        health.read_error = read_error;
+        *checked = Some(Checked { voter, health, at: Instant::now(), turn });
+        new_problem
+    };
+    if let Some(problem) = new_problem {
         node.log.raise(events::ThirdVoteUnusable { place: place.at.clone(), problem });
     }
+    // Fence devices have no record to write, and know nothing of what other nodes have done.
+    if is_fence(place) {
+        return;
+    }
+    let places = &node.third_vote.places;
+    if is_readable {
+        // Whoever forces a quorum replaces the record first.
+        node.confirmation.is_given.store(true, Ordering::Relaxed);
+        let probe = places.probe(place).await.map_err(|error| without_place(place, &error));
+        let (has_succeeded, timers) = (probe.is_ok(), node.timers());
+        update_health(node, (voter, place), |health| health.record_probe(probe, &timers));
+        if has_succeeded {
+            return;
+        }
+    }
+    if let Err(error) = places.reload(place, VoteStorage::reconnect).await {
+        tracing::info!(%error, "the connection to the third vote was not renewed");
+    }
 }
 
-/// Why a place could not vote if it had to.
+/// Why the record cannot be read now, or the fence devices cannot be used.
 async fn problem_of(node: &Node, engine: &TheEngine, place: &VotePlace) -> Option<String> {
     if is_fence(place) {
         return fence_vote::problem(node, &engine.state());
     }
-    engine.check_vote_place(place, LIMIT).await.err().map(|why| without_place(place, &why))
+    let reloaded = node.third_vote.places.reload(place, VoteStorage::reload_credentials).await;
+    let unreadable = engine.check_vote_place(place, LIMIT).await.err()?;
+    // A bad credentials file is harmless while the previous keys work, and the likely cause when they do not.
+    Some(without_place(place, &reloaded.err().unwrap_or(unreadable)))
 }
 
 /// A reason that does not begin with the place, which is named beside it.
@@ -226,7 +299,10 @@ fn without_place(place: &VotePlace, why: &str) -> String {
 
 /// Raises the number of the record, then the one that the database knows. Returns whether both were raised.
 async fn renumber(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &VotePlace)) -> bool {
-    let raised = match engine.raise_vote_number(place, LIMIT).await {
+    let number = engine.raise_vote_number(place, LIMIT).await;
+    let error = number.as_ref().err().map(|error| without_place(place, error));
+    update_health(node, (voter, place), |health| health.renumber_error = error);
+    let raised = match number {
         Ok(number) => {
             let command = Command::NumberVotePlace { node: voter, number };
             let written = node.write(Actor::Node(node.name().clone()), command).await;

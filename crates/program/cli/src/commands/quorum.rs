@@ -15,7 +15,7 @@ pub(crate) enum Command {
     /// For those who have no third machine for `steadfast witness run`. Every node tries the place out first, and it is
     /// measured against the cluster's profile. PLACE is a directory that all nodes mount from the same server
     /// (dir:/mnt/nas/steadfast), an object in an S3-compatible store that keeps conditional writes
-    /// (s3:https://HOST/BUCKET/KEY?region=NAME), or an empty partition of a shared disk that knows the SCSI command COMPARE
+    /// (s3:https://HOST/BUCKET/KEY?region=NAME), or an empty shared disk of its own that supports the SCSI command COMPARE
     /// AND WRITE (disk:/dev/disk/by-id/...). If each node has a fence device, the devices can have the vote instead: fence.
     Set {
         /// The place

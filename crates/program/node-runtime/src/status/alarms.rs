@@ -96,6 +96,7 @@ pub(super) fn alarms(
         }
     }
     alarms.extend(crate::running::watchdog::alarms(node));
+    alarms.extend(crate::third_vote::alarms(node));
     crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
     for group in known.groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial")) {
         let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());

@@ -1,6 +1,7 @@
 //! Setting, showing and clearing the third vote.
 
 use super::fence_vote::{self, is_fence};
+use super::health::exceeded_limit;
 use super::{LIMIT, problem_of};
 use crate::leading::fencing::{STORAGE_ONLY, devices};
 use crate::node::Node;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use store::engine::{VotePlaces, first_vote_record, vote_record_name};
 use tokio::time::Instant;
-use vote_storage::Place;
+use vote_storage::{Latency, Place};
 
 /// How long a node may take to try a place out.
 const TRIAL: Duration = Duration::from_secs(20);
@@ -23,6 +24,9 @@ const TRIAL: Duration = Duration::from_secs(20);
 pub struct Tried {
     /// The median of several, in milliseconds.
     pub median_ms: u64,
+    /// The median time of a read on a new connection, in milliseconds. Daemons of protocol 2 omit and ignore it.
+    #[serde(default)]
+    pub cold_ms: u64,
 }
 
 fn conflict(text: impl Into<String>) -> Problem {
@@ -46,9 +50,11 @@ pub async fn set(
     if let Some((_, known)) = state.vote_place().filter(|(id, known)| {
         known.at == place.at && known.credentials == place.credentials && node.third_vote.is_up(*id)
     }) {
-        return Ok((state.revision, format!("{} has the third vote already", known.at)));
+        let problem = node.third_vote.problem().map(|problem| format!(", and {problem}")).unwrap_or_default();
+        return Ok((state.revision, format!("{} has the third vote already{problem}", known.at)));
     }
     let mut slowest = (measured(&place).await?, node.name().clone());
+    must_be_quick(node, &state, &place, slowest.0, node.name())?;
     write_first_record(node, &state, &place).await?;
     let mut absent = Vec::new();
     for other in node.others() {
@@ -61,11 +67,11 @@ pub async fn set(
             conflict(format!("{} cannot have the third vote: on {}: {error}", place.at, other.name))
                 .next("steadfast quorum set PLACE, once all nodes reach it")
         })?;
+        must_be_quick(node, &state, &place, tried, &other.name)?;
         if tried.median_ms > slowest.0.median_ms {
             slowest = (tried, other.name);
         }
     }
-    must_be_quick(node, &state, &place, &slowest)?;
     let mut text = format!(
         "{} has the third vote; a change takes {} ms there (median, on {})",
         place.at, slowest.0.median_ms, slowest.1
@@ -108,7 +114,12 @@ async fn set_fence(
 fn new_place(node: &Node, state: &ClusterState, request: &ThirdVoteRequest) -> Result<VotePlace, Problem> {
     let invalid = |error: &dyn std::fmt::Display| Problem::new(ProblemKind::BadRequest, error.to_string());
     if request.place != fence_vote::PLACE {
-        Place::parse(&request.place).map_err(|error| invalid(&error).next("steadfast quorum set --help"))?;
+        let place = Place::parse(&request.place)
+            .map_err(|error| invalid(&error).next("steadfast quorum set --help"))?;
+        if place.needs_protocol_3() && !state.speaks(3) {
+            let text = "the options `style` and `proxy` need protocol 3 on all nodes";
+            return Err(conflict(text).next("upgrade all nodes, then: steadfast cluster upgrade"));
+        }
     }
     let credentials = request.credentials.as_deref().map(str::parse).transpose();
     let credentials = credentials.map_err(|error| invalid(&error))?;
@@ -136,7 +147,7 @@ async fn measured(place: &VotePlace) -> Result<Tried, Problem> {
     let credentials = place.credentials.as_ref().map(model::AbsolutePath::as_path);
     let storage = parsed.open(credentials).map_err(|error| refused(&error))?;
     let trial = storage.try_out(Instant::now() + TRIAL).await.map_err(|error| refused(&error))?;
-    Ok(Tried { median_ms: trial.median_ms })
+    Ok(Tried { median_ms: trial.median_ms, cold_ms: trial.cold_ms })
 }
 
 /// Another node wants to know how a place answers here, and whether it is the same one.
@@ -162,6 +173,8 @@ async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace
         let text = format!("{} holds the third vote of another cluster", place.at);
         return Err(conflict(text).next("use another folder or key for each cluster"));
     }
+    // The probe finds the form of conditional write that an object store expects.
+    places.probe(place).await.map_err(conflict)?;
     match places.replace(place, first_vote_record(place), LIMIT).await.map_err(conflict)? {
         true => Ok(()),
         false => Err(conflict(format!("somebody else is changing {}", place.at)).next("try it again")),
@@ -173,16 +186,14 @@ fn must_be_quick(
     node: &Node,
     state: &ClusterState,
     place: &VotePlace,
-    (slowest, on): &(Tried, NodeName),
+    tried: Tried,
+    on: &NodeName,
 ) -> Result<(), Problem> {
-    let limit = node.timers().heartbeat.as_millis() as u64 * 9 / 10;
-    if slowest.median_ms <= limit {
-        return Ok(());
-    }
-    let (at, took, profile) = (&place.at, slowest.median_ms, state.spec.profile);
-    let text = format!(
-        "{at} is too slow for the profile `{profile}`: a change takes {took} ms on {on}, and may take {limit} ms"
-    );
+    let latency =
+        Latency { warm: Duration::from_millis(tried.median_ms), cold: Duration::from_millis(tried.cold_ms) };
+    let Some(exceeded) = exceeded_limit(latency, &node.timers()) else { return Ok(()) };
+    let text =
+        format!("{} is too slow for the profile `{}`: on {on}, {exceeded}", place.at, state.spec.profile);
     Err(conflict(text).next("use a nearer place, or `profile = \"patient\"` in the declarative file"))
 }
 
@@ -195,6 +206,10 @@ pub async fn show(node: &Node) -> Option<ThirdVoteShown> {
         Some(engine) => problem_of(node, &engine, place).await,
         None => Some("this node's database is not open".to_owned()),
     };
+    // Writes are judged by the periodic checks, because one sample says little about latency.
+    let problem = problem.or_else(|| {
+        node.third_vote.checked().as_ref().filter(|last| last.voter == id)?.health.write_problem()
+    });
     Some(ThirdVoteShown {
         place: place.at.clone(),
         credentials: place.credentials.as_ref().map(ToString::to_string),

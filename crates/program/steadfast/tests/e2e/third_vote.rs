@@ -129,6 +129,20 @@ fn a_place_that_is_lost_or_restored_has_no_vote_until_it_is_set_anew() {
 }
 
 #[test]
+fn a_place_that_a_node_can_read_but_not_write_raises_an_alarm_there_until_it_is_repaired() {
+    let cluster = formed!(2);
+    let [n1, n2] = pair(&cluster);
+    let is_read_only = |status: &Status| status.alarms.iter().any(|alarm| alarm.text.contains("read-only"));
+    shell(n2, "mount -o remount,bind,ro /srv/shared");
+    assert!(has_alarm(&n2.until("the failed write is reported", is_read_only)));
+    n2.tells(events::ThirdVoteUnusable::ENTRY);
+    assert!(n2.ok("quorum show --json").contains("a write failed"));
+    assert!(!is_read_only(&n1.status()), "n1 can write");
+    shell(n2, "mount -o remount,bind,rw /srv/shared");
+    n2.until("the alarm clears", |status| !has_alarm(status));
+}
+
+#[test]
 fn a_place_that_cannot_vote_is_refused() {
     let cluster = formed!(2 of 3);
     let [n1, n2, n3] = cluster.all();
