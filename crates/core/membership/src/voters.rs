@@ -1,9 +1,9 @@
 //! Chooses the members that vote.
 //!
-//! Three nodes or more: up to [`MOST_VOTERS`] of them vote; all others learn. A voter stays one for as long as it is a
-//! member, because every change of the voters is a risk that must buy something. Free seats go to
-//! members that are there and caught up, and among those to the failure domain with the fewest
-//! voters, so that one rack, room or hypervisor is less likely to hold a majority.
+//! Three nodes or more: up to [`MOST_VOTERS`] members vote; all others are learners. A voter keeps its vote while it is
+//! down, because it may return with the latest changes. Seats go to members that are up and have caught up, and are spread
+//! evenly over the failure domains. The witness votes whenever the number of voting nodes is even, so that either half
+//! has a majority with it. If there are more nodes than seats, one seat is reserved for it.
 //!
 //! Two nodes and a witness: all three vote while the nodes hear each other. When one node is lost, the leader votes
 //! alone, so that nothing more than itself is needed from then on. The lost node can elect nobody: the witness has the
@@ -12,7 +12,7 @@
 //! Two nodes and nothing else: the leader votes alone. Two voters would stop with the loss of either, one only with its own.
 
 use model::{FailureDomain, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Seven votes survive three failures. Each further voter makes every write wait for one more
 /// disk and adds little: nine would survive four.
@@ -35,21 +35,40 @@ pub struct Member {
     pub witness: bool,
 }
 
+/// The kind of the member that is marked as [`Member::witness`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tiebreaker {
+    /// A witness process, which has the log.
+    Witness,
+    /// A directory, an object or a disk. Every heartbeat costs an access while its vote is needed, so lost nodes give up
+    /// their votes then.
+    Place,
+    /// It votes only in a cluster of two nodes: fence devices, and every kind before protocol 3.
+    PairOnly,
+}
+
 /// The members that should vote, as the leader sees them. `leader` is a node, and up.
 #[must_use]
-pub fn choose(members: &[Member], leader: NodeId) -> BTreeSet<NodeId> {
+pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTreeSet<NodeId> {
     let (witnesses, nodes): (Vec<&Member>, Vec<&Member>) = members.iter().partition(|member| member.witness);
-    match (witnesses.as_slice(), nodes.as_slice()) {
-        ([], [_, _]) => BTreeSet::from([leader]),
-        ([], _) | (_, [_, _, _, ..]) => choose_among(&nodes),
-        ([witness, ..], nodes) => with_witness(witness, nodes, leader),
+    match (witnesses.first(), nodes.len()) {
+        (None, 2) => BTreeSet::from([leader]),
+        (Some(witness), ..=2) => with_witness(witness, &nodes, leader),
+        (witness, _) => {
+            let may_vote = |witness: &&Member| witness.votes || witness.ready;
+            let witness = witness.copied().filter(may_vote).filter(|_| tiebreaker != Tiebreaker::PairOnly);
+            choose_among_many(&nodes, witness, leader, tiebreaker)
+        }
     }
 }
 
 /// The voters as protocol 1 has them, which knows no third vote and no hand-over: of two nodes both vote.
 #[must_use]
 pub fn choose_for_first_protocol(members: &[Member]) -> BTreeSet<NodeId> {
-    choose_among(&members.iter().collect::<Vec<_>>())
+    let nodes: Vec<&Member> = members.iter().collect();
+    let mut seats = Seats::of_voters(&nodes);
+    seats.fill(MOST_VOTERS);
+    seats.taken
 }
 
 /// The voters of a cluster that has one or two nodes and a witness.
@@ -69,25 +88,86 @@ fn with_witness(witness: &Member, nodes: &[&Member], leader: NodeId) -> BTreeSet
     all.collect()
 }
 
-fn choose_among(members: &[&Member]) -> BTreeSet<NodeId> {
-    let mut chosen: BTreeSet<NodeId> =
-        members.iter().filter(|member| member.votes).map(|member| member.id).collect();
-    while chosen.len() < MOST_VOTERS {
-        let mut voters_in: BTreeMap<&FailureDomain, usize> = BTreeMap::new();
-        for member in members.iter().filter(|member| chosen.contains(&member.id)) {
-            if let Some(domain) = &member.domain {
-                *voters_in.entry(domain).or_default() += 1;
-            }
+/// The voters of a cluster that has three nodes or more. `witness` may be given a vote.
+fn choose_among_many(
+    nodes: &[&Member],
+    witness: Option<&Member>,
+    leader: NodeId,
+    tiebreaker: Tiebreaker,
+) -> BTreeSet<NodeId> {
+    let mut seats = Seats::of_voters(nodes);
+    if tiebreaker == Tiebreaker::Place && witness.is_some_and(|place| place.votes) {
+        let is_up = |node: &&Member| node.up || node.id == leader;
+        let up: BTreeSet<NodeId> = seats.voters().filter(is_up).map(|node| node.id).collect();
+        if up.len() * 2 <= seats.taken.len() + 1 {
+            seats.taken = up;
         }
-        let crowd = |member: &&&Member| {
-            let beside = member.domain.as_ref().and_then(|domain| voters_in.get(domain)).copied();
-            (beside.unwrap_or(0), member.id)
-        };
-        let best = members.iter().filter(|m| m.ready && !chosen.contains(&m.id)).min_by_key(crowd);
-        let Some(best) = best else { break };
-        chosen.insert(best.id);
     }
-    chosen
+    let count = MOST_VOTERS - usize::from(witness.is_some() && nodes.len() > MOST_VOTERS);
+    seats.reduce(count, leader);
+    seats.fill(count);
+    seats.balance(leader);
+    let is_even = seats.taken.len().is_multiple_of(2);
+    seats.taken.extend(witness.filter(|_| is_even).map(|witness| witness.id));
+    seats.taken
+}
+
+/// The seats of nodes while they are being assigned.
+struct Seats<'m> {
+    nodes: &'m [&'m Member],
+    taken: BTreeSet<NodeId>,
+}
+
+impl<'m> Seats<'m> {
+    fn of_voters(nodes: &'m [&'m Member]) -> Self {
+        Self { nodes, taken: nodes.iter().filter(|node| node.votes).map(|node| node.id).collect() }
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &'m Member> {
+        self.nodes.iter().copied().filter(|node| self.taken.contains(&node.id))
+    }
+
+    /// The number of other voters in the failure domain of `node`.
+    fn voters_beside(&self, node: &Member) -> usize {
+        let is_beside =
+            |voter: &&Member| voter.id != node.id && node.domain.is_some() && voter.domain == node.domain;
+        self.voters().filter(is_beside).count()
+    }
+
+    /// The learner that should get the next seat.
+    fn best_learner(&self) -> Option<&'m Member> {
+        let learners = self.nodes.iter().copied().filter(|node| !self.taken.contains(&node.id));
+        learners.filter(|node| node.ready && node.up).min_by_key(|node| (self.voters_beside(node), node.id))
+    }
+
+    /// The voter that should give up its seat first: one of the domain with the most voters, preferably one that is down.
+    fn spare_voter(&self, leader: NodeId) -> Option<&'m Member> {
+        let others = self.voters().filter(|node| node.id != leader);
+        others.max_by_key(|node| (self.voters_beside(node), !node.up, node.id))
+    }
+
+    fn reduce(&mut self, count: usize, leader: NodeId) {
+        while let Some(spare) = self.spare_voter(leader).filter(|_| self.taken.len() > count) {
+            self.taken.remove(&spare.id);
+        }
+    }
+
+    fn fill(&mut self, count: usize) {
+        while let Some(learner) = self.best_learner().filter(|_| self.taken.len() < count) {
+            self.taken.insert(learner.id);
+        }
+    }
+
+    /// Moves seats to domains that have at least two voters fewer. Domains are usually declared after the nodes have
+    /// joined and got their seats.
+    fn balance(&mut self, leader: NodeId) {
+        while let Some((spare, learner)) = self.spare_voter(leader).zip(self.best_learner())
+            && self.voters_beside(learner) < self.voters_beside(spare)
+        {
+            self.taken.remove(&spare.id);
+            self.taken.insert(learner.id);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -108,7 +188,8 @@ mod tests {
             Member { up: other_up, ..member(2, "", other_votes, other_ready) },
             Member { witness: true, ..member(3, "", witness_votes, witness_ready) },
         ];
-        let chosen: Vec<u64> = choose(&members, NodeId(1)).iter().map(|id| id.0).collect();
+        let chosen: Vec<u64> =
+            choose(&members, NodeId(1), Tiebreaker::Witness).iter().map(|id| id.0).collect();
         assert_eq!(chosen, expect, "{other:?} {witness:?}");
     }
 
@@ -142,7 +223,8 @@ mod tests {
     }
 
     fn check(members: &[Member], expect: &[u64]) {
-        let chosen: Vec<u64> = choose(members, NodeId(1)).iter().map(|id| id.0).collect();
+        let chosen: Vec<u64> =
+            choose(members, NodeId(1), Tiebreaker::Witness).iter().map(|id| id.0).collect();
         assert_eq!(chosen, expect);
     }
 

@@ -5,6 +5,7 @@ use crate::seat::{Seat, Welcome};
 use api::{JoinCommand, JoinDone, Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use membership::voters::MOST_VOTERS;
 use model::stored::{Identity, JoinRequest, JoinToken, PROTOCOL, ProtocolRange, SoftwareVersion};
 use model::{Endpoint, Secret};
 use node_data::{DataDir, clock, identity};
@@ -19,6 +20,9 @@ use tokio::time::Instant;
 
 /// How long the cluster may take to make the witness a full member.
 const COMPLETE: Duration = Duration::from_secs(60);
+
+/// How long a vote is waited for in a cluster of more than two nodes, which gives none before protocol 3.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Witnesses exist since protocol 2. A witness can join a cluster that has not been upgraded to the newest protocol.
 const WITNESS_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, ..PROTOCOL };
@@ -74,9 +78,10 @@ async fn take_seat(witness: &Arc<Witness>, identity: Identity) -> Result<Arc<Sea
     Seat::take(witness, dir, identity).map_err(|error| failed(&error))
 }
 
-/// Waits until the leader has sent its log. Whether this witness votes by then: beside three nodes it rests.
+/// Waits until the leader has sent its log. Returns whether this witness votes by then.
 async fn wait_for_log(seat: &Seat) -> Result<bool, Problem> {
     let until = Instant::now() + COMPLETE;
+    let mut has_log_since = None;
     while Instant::now() < until {
         if let Welcome::Refused(why) = seat.welcome() {
             return Err(Problem::new(ProblemKind::Conflict, why));
@@ -86,7 +91,10 @@ async fn wait_for_log(seat: &Seat) -> Result<bool, Problem> {
             let votes = standing.voters.contains(&seat.id());
             // A vote is given a moment after the log has arrived.
             let nodes = seat.book.members().iter().filter(|member| !member.witness).count();
-            if votes || (standing.learners.contains(&seat.id()) && nodes != 2) {
+            let may_get_vote = nodes.is_multiple_of(2) || nodes > MOST_VOTERS;
+            let waited = has_log_since.get_or_insert_with(Instant::now).elapsed();
+            let is_waiting = nodes == 2 || (may_get_vote && waited < VOTE_TIMEOUT);
+            if votes || (standing.learners.contains(&seat.id()) && !is_waiting) {
                 return Ok(votes);
             }
         }

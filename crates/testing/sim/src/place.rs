@@ -7,7 +7,7 @@ use crate::network::pass;
 use crate::scenario::Mutation;
 use crate::simulation::{SimEngine, Simulation, now, sleep, spawn};
 use futures::channel::oneshot;
-use membership::voters::{Member, choose};
+use membership::voters::{Member, Tiebreaker, choose};
 use model::NodeId;
 use model::stored::{ClusterState, Command, VotePlace};
 use serde_json::Value;
@@ -234,5 +234,5 @@ fn chosen(standing: &Standing, state: &ClusterState, place: NodeId, is_well: boo
     };
     let members: Vec<Member> = state.members().map(|(id, _)| member(id)).collect();
     debug_assert_eq!(standing.role, Role::Leader);
-    choose(&members, standing.node)
+    choose(&members, standing.node, Tiebreaker::Place)
 }

@@ -1,7 +1,7 @@
 //! Two nodes and a witness: who votes is chosen as in the daemon, and the witness does what its process does.
 
 use crate::simulation::{SimEngine, Simulation, sleep};
-use membership::voters::{Member, choose};
+use membership::voters::{Member, Tiebreaker, choose};
 use model::NodeId;
 use std::time::Duration;
 use store::engine::Role;
@@ -82,7 +82,7 @@ async fn lead(simulation: &Simulation, leader: &SimEngine) {
         witness: is_one(simulation, *id),
     };
     let members: Vec<Member> = standing.voters.union(&standing.learners).map(member).collect();
-    let chosen = choose(&members, standing.node);
+    let chosen = choose(&members, standing.node, Tiebreaker::Witness);
     if chosen == standing.voters && !standing.changing {
         return;
     }

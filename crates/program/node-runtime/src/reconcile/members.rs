@@ -2,7 +2,7 @@
 
 use crate::node::{Node, TheEngine};
 use crate::third_vote;
-use membership::voters::{self, Member};
+use membership::voters::{self, Member, Tiebreaker};
 use model::stored::{Actor, ClusterState, Command, ProtocolRange, SoftwareVersion};
 use model::{NodeId, NodeName};
 use node_data::clock;
@@ -118,9 +118,19 @@ fn choose(node: &Node, standing: &Standing, state: &ClusterState) -> BTreeSet<No
         })
         .collect();
     if state.speaks(2) {
-        voters::choose(&members, standing.node)
+        voters::choose(&members, standing.node, tiebreaker(state))
     } else {
         voters::choose_for_first_protocol(&members)
+    }
+}
+
+fn tiebreaker(state: &ClusterState) -> Tiebreaker {
+    match state.vote_place() {
+        // A leader of protocol 2 would take the vote away again, even while the majority depends on it.
+        _ if !state.speaks(3) => Tiebreaker::PairOnly,
+        Some((_, place)) if third_vote::fence_vote::is_fence(place) => Tiebreaker::PairOnly,
+        Some(_) => Tiebreaker::Place,
+        None => Tiebreaker::Witness,
     }
 }
 
