@@ -51,7 +51,9 @@ pub fn groups(
 pub fn home(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<NodeName> {
     spec.local_database()?;
     let home = record.home.or_else(|| record.copies.keys().next().copied())?;
-    name(state, home).filter(|_| state.shared_storage(home).is_none())
+    // A machine that has joined again under its name still has the data.
+    let former = state.evicted.get(&home).map(|gone| gone.name.clone());
+    former.or_else(|| name(state, home)).filter(|_| state.shared_storage(home).is_none())
 }
 
 /// The resources that a node cannot run, although its types can be used: for a cause outside them, as the node
@@ -105,7 +107,7 @@ fn obstacles<'a>(
 /// The name of a member, or of one that was.
 #[must_use]
 pub fn name(state: &ClusterState, node: NodeId) -> Option<NodeName> {
-    let former = || state.evicted.get(&node).map(|gone| gone.name.clone());
+    let former = || crate::former_members::display_name(state, node);
     state.nodes.get(&node).map(|member| member.name.clone()).or_else(former)
 }
 

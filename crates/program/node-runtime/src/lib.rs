@@ -13,6 +13,7 @@
 //! in `daemon` too.
 
 pub mod config;
+pub mod confirm_down;
 mod disk_watch;
 pub mod engine;
 mod engine_transport;

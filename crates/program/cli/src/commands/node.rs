@@ -49,7 +49,8 @@ pub(crate) enum Command {
     /// Vouch that a node is down and runs nothing: what it had is free at once
     ///
     /// For a node that is lost with something that nothing protects: make sure that it is powered off, or cut
-    /// from disks and networks, before. If it still runs, its groups may run twice.
+    /// from disks and networks, before. If it still runs, its groups may run twice. If an evicted node of
+    /// this name still holds groups, the command applies to that node, also after a new one has joined under the name.
     ConfirmDown {
         /// Its name
         #[arg(value_name = "NODE")]

@@ -151,7 +151,8 @@ fn components(record: &NodeRecord) -> Option<Alarm> {
 pub(super) fn not_safe(node: &Node) -> Vec<Alarm> {
     let alarm = |(group, owner, why): (GroupName, NodeId, String)| Alarm {
         event: events::TakeoverNotSafe::ENTRY.id,
-        node: node.book.name(owner),
+        node: execution::overview::name(&node.state(), owner)
+            .map_or_else(|| node.book.name(owner), Into::into),
         text: format!("group {group} stays down until somebody confirms that this node is down: {why}"),
     };
     concerns::not_safe(node, &node.state()).into_iter().map(alarm).collect()

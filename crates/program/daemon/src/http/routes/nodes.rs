@@ -90,18 +90,7 @@ pub async fn confirm_down(
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     let target: NodeName = name.parse().map_err(|_| unknown(name))?;
-    let state = node.state();
-    if let Some((id, _)) = state.node_named(&target)
-        && node.is_up(id)
-    {
-        let text = format!("node {target} is not down: it is heard from");
-        let next = format!("steadfast node drain {target}");
-        return Err(Problem::new(ProblemKind::Conflict, text).next(next).into());
-    }
-    node_runtime::third_vote::fence_vote::confirm_off(&node, &target).await?;
-    let text = format!("node {target} is confirmed to be down; what it had is free");
-    let written = node.write(actor, Command::ConfirmDown { node: target, incarnation: None }).await?;
-    Ok(Json(Changed { revision: written.revision.0, text }))
+    Ok(Json(node_runtime::confirm_down::confirm_down(&node, actor, &target).await?))
 }
 
 /// A voter whose absence would leave the others without a majority is not evicted: its removal would

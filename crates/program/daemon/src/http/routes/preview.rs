@@ -13,7 +13,7 @@ use api::{BaselineDraft, BaselineKind, BaselineWish, Intent, Preview, Problem, P
 use axum::extract::State;
 use axum::{Extension, Json};
 use model::stored::{Actor, Role};
-use node_runtime::Node;
+use node_runtime::{Node, confirm_down};
 use std::sync::Arc;
 
 /// How long each node of a rollout is watched, as on the command line.
@@ -28,7 +28,7 @@ pub async fn preview(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     Viewer(actor): Viewer,
-    Query(intent): Query<Intent>,
+    Query(mut intent): Query<Intent>,
 ) -> Answer<Preview> {
     let entry = intent.verb.entry();
     if entry.role == Role::Administrator {
@@ -53,6 +53,9 @@ pub async fn preview(
         Ok(notes) => preview.notes = notes,
         Err(Failed(problem)) => preview.refusal = Some(problem.message),
     }
+    if let Some(Ok(target)) = confirmed_member(&node, &intent) {
+        intent.subject = target.to_string();
+    }
     let state = node.state();
     Ok(Json(
         compute::brief(move || effects::with_group_effects(preview, &state, inputs, &intent, &drained))
@@ -74,6 +77,7 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
         }
         SubjectKind::Nothing => bad(format!("`{verb}` takes no subject")),
         _ if subject.is_empty() => bad(format!("`{verb}` needs a subject")),
+        _ if confirmed_member(node, intent).is_some_and(|found| found.is_ok()) => Ok(()),
         SubjectKind::Group | SubjectKind::GroupOrAll => groups::existing_group(node, subject).map(drop),
         SubjectKind::Node | SubjectKind::NodeOrAll => {
             state.member_named(&parse(subject)?).map(drop).ok_or_else(|| missing("node"))
@@ -88,6 +92,11 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
         }
         SubjectKind::Text => Ok(()),
     }
+}
+
+/// For `confirm-down`: the member that it applies to, which may be an evicted one.
+fn confirmed_member(node: &Node, intent: &Intent) -> Option<Result<model::NodeName, Problem>> {
+    (intent.verb == Verb::ConfirmDown).then(|| confirm_down::target(node, &parse(&intent.subject)?))
 }
 
 /// The command as a shell takes it.
@@ -124,11 +133,7 @@ async fn other_effects(
     match intent.verb {
         _ if !quorum.in_reach() => Err(node.no_quorum(&quorum, false).into()),
         Verb::Evict => Ok(nodes::can_be_spared(node, &parse(&intent.subject)?).map(|()| Vec::new())?),
-        Verb::ConfirmDown
-            if state.node_named(&parse(&intent.subject)?).is_some_and(|(id, _)| node.is_up(id)) =>
-        {
-            conflict(format!("node {} is not down: it is heard from", intent.subject))
-        }
+        Verb::ConfirmDown => Ok(confirm_down::target(node, &parse(&intent.subject)?).map(|_| Vec::new())?),
         Verb::RolloutPause | Verb::RolloutResume | Verb::RolloutAbort
             if state.rollout.as_ref().is_none_or(|it| it.is_over()) =>
         {

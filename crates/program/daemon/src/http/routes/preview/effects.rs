@@ -104,12 +104,12 @@ pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
 }
 
 fn suppose_for_node(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
+    if verb == Verb::ConfirmDown {
+        let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
+        copies.filter(|copy| copy.node.as_str() == name).for_each(|copy| copy.takeover = Takeover::Now);
+    }
     let Some(node) = view.nodes.iter_mut().find(|node| node.name.as_str() == name) else { return };
     match verb {
-        Verb::ConfirmDown => {
-            let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
-            copies.filter(|copy| copy.node == node.name).for_each(|copy| copy.takeover = Takeover::Now);
-        }
         _ if node.standing == Standing::Down => {}
         Verb::Drain => node.standing = Standing::Draining,
         Verb::Pause => node.standing = Standing::Paused,

@@ -1,0 +1,195 @@
+//! Evicted nodes that still hold groups: how they are named, and which member `confirm-down` applies to.
+//!
+//! A name can be used again after an eviction, while the evicted machine may still run its groups. Plans, alarms and
+//! commands identify nodes by name, so such a former member is called `NAME-former-NUMBER`.
+
+use model::stored::{ClusterState, CopyRecord};
+use model::{Generation, GroupName, NodeId, NodeName};
+
+/// The longest node name: a DNS label.
+const NAME_LEN_MAX: usize = 63;
+
+/// The member to which `confirm-down` applies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DownMember {
+    /// The current member of this name.
+    Current(NodeName),
+    /// An evicted member.
+    Former(NodeId),
+}
+
+/// The reason for which `confirm-down` is refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ConfirmRefusal {
+    /// No node has or had the name.
+    Unknown,
+    /// The current member of this name is up.
+    IsUp(NodeName),
+    /// Several machines with the name hold groups. Each of these names selects one.
+    Ambiguous(Vec<NodeName>),
+}
+
+fn with_suffix(name: &NodeName, suffix: &str) -> Option<NodeName> {
+    let stem: String = name.as_str().chars().take(NAME_LEN_MAX - suffix.len()).collect();
+    format!("{stem}{suffix}").parse().ok()
+}
+
+fn former_alias(state: &ClusterState, id: NodeId) -> Option<NodeName> {
+    with_suffix(&state.evicted.get(&id)?.name, &format!("-former-{}", id.0))
+}
+
+fn current_alias(name: &NodeName) -> Option<NodeName> {
+    with_suffix(name, "-current")
+}
+
+fn copies(state: &ClusterState, id: NodeId) -> impl Iterator<Item = (&GroupName, &CopyRecord)> {
+    state.groups.iter().filter_map(move |(group, record)| Some((group, record.copies.get(&id)?)))
+}
+
+/// The groups that a member holds, revoked ones included.
+#[must_use]
+pub fn held_groups(state: &ClusterState, id: NodeId) -> Vec<(GroupName, Generation)> {
+    copies(state, id).map(|(group, copy)| (group.clone(), copy.generation)).collect()
+}
+
+/// The former members of this name that hold groups.
+fn former_holders(state: &ClusterState, name: &NodeName) -> Vec<NodeId> {
+    let named = state.evicted.iter().filter(|(_, gone)| gone.name == *name).map(|(id, _)| *id);
+    named.filter(|id| copies(state, *id).next().is_some()).collect()
+}
+
+/// The name under which a former member is shown: its own, unless that could mean another machine.
+#[must_use]
+pub fn display_name(state: &ClusterState, id: NodeId) -> Option<NodeName> {
+    let name = &state.evicted.get(&id)?.name;
+    let is_reused =
+        state.node_named(name).is_some() || former_holders(state, name).iter().any(|it| *it != id);
+    if is_reused { former_alias(state, id) } else { Some(name.clone()) }
+}
+
+/// Finds the member that an administrator means by `name`. `needs_confirmation` is true for an ownership that is never
+/// taken over automatically.
+///
+/// # Errors
+/// [`ConfirmRefusal`].
+pub fn down_member(
+    state: &ClusterState,
+    name: &NodeName,
+    is_up: impl Fn(NodeId) -> bool,
+    needs_confirmation: impl Fn(&GroupName, NodeId, &CopyRecord) -> bool,
+) -> Result<DownMember, ConfirmRefusal> {
+    let if_down = |id: NodeId, name: &NodeName| match is_up(id) {
+        true => Err(ConfirmRefusal::IsUp(name.clone())),
+        false => Ok(DownMember::Current(name.clone())),
+    };
+    let current = state.node_named(name).map(|(id, _)| id);
+    let current_holds = current.is_some_and(|id| !is_up(id) && copies(state, id).next().is_some());
+    let mut former = former_holders(state, name);
+    if current_holds {
+        // An old ownership that blocks nothing must not get in the way of the usual command.
+        former.retain(|id| copies(state, *id).any(|(group, copy)| needs_confirmation(group, *id, copy)));
+    }
+    match (former.as_slice(), current) {
+        ([], Some(id)) => if_down(id, name),
+        ([], None) => {
+            let mut evicted = state.evicted.iter().rev();
+            let is_meant =
+                |id: NodeId, own: &NodeName| own == name || former_alias(state, id).as_ref() == Some(name);
+            if let Some((id, _)) = evicted.find(|(id, gone)| is_meant(**id, &gone.name)) {
+                return Ok(DownMember::Former(*id));
+            }
+            let mut aliased =
+                state.nodes.iter().filter(|(_, it)| current_alias(&it.name).as_ref() == Some(name));
+            match (aliased.next(), aliased.next()) {
+                (Some((id, record)), None) => if_down(*id, &record.name),
+                _ => Err(ConfirmRefusal::Unknown),
+            }
+        }
+        ([id], _) if !current_holds => Ok(DownMember::Former(*id)),
+        (former, _) => {
+            let aliases = former.iter().filter_map(|id| former_alias(state, *id));
+            Err(ConfirmRefusal::Ambiguous(
+                aliases.chain(current_alias(name).filter(|_| current_holds)).collect(),
+            ))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::Timestamp;
+    use model::stored::CopyStage;
+    use serde_json::json;
+
+    /// Members 2 and 3 were evicted, and member 5 is current if `is_rejoined`. All have this name.
+    fn state_with(name: &str, is_rejoined: bool, holders: &[u64]) -> ClusterState {
+        let (mut state, at) = (ClusterState::default(), Timestamp::default());
+        for id in [2, 3] {
+            let gone = json!({ "name": name, "certificate": "", "at": at, "by": "" });
+            state.evicted.insert(NodeId(id), serde_json::from_value(gone).unwrap());
+        }
+        let current = json!({
+            "name": name, "endpoints": [], "certificate": "", "protocol": { "min": 2, "max": 2 }, "software": "1",
+            "joined": at, "confirmed": true,
+        });
+        state.nodes.extend(is_rejoined.then(|| (NodeId(5), serde_json::from_value(current).unwrap())));
+        for id in holders {
+            let copy = json!({ "generation": id, "stage": CopyStage::Revoked, "since": at });
+            let record = state.groups.entry(format!("g{id}").parse().unwrap()).or_default();
+            record.copies.insert(NodeId(*id), serde_json::from_value(copy).unwrap());
+        }
+        state
+    }
+
+    fn name(text: &str) -> NodeName {
+        text.parse().unwrap()
+    }
+
+    fn find(state: &ClusterState, text: &str, is_up: bool) -> Result<DownMember, ConfirmRefusal> {
+        down_member(state, &name(text), |_| is_up, |_, _, _| true)
+    }
+
+    #[test]
+    fn the_name_means_the_former_member_that_holds_groups() {
+        let former = Ok(DownMember::Former(NodeId(3)));
+        assert_eq!(find(&state_with("n2", false, &[3]), "n2", false), former);
+        assert_eq!(find(&state_with("n2", true, &[3]), "n2", false), former);
+        assert_eq!(find(&state_with("n2", true, &[3, 5]), "n2", true), former);
+        assert_eq!(find(&state_with("n2", false, &[2]), "n2", false), Ok(DownMember::Former(NodeId(2))));
+    }
+
+    #[test]
+    fn a_member_that_is_up_is_never_confirmed_down() {
+        let state = state_with("n2", true, &[5]);
+        for text in ["n2", "n2-current"] {
+            assert_eq!(find(&state, text, true), Err(ConfirmRefusal::IsUp(name("n2"))));
+            assert_eq!(find(&state, text, false), Ok(DownMember::Current(name("n2"))));
+        }
+        for text in ["n9", "n2-former-5", "n2-former", "n9-former-2", "n9-current"] {
+            assert_eq!(find(&state, text, false), Err(ConfirmRefusal::Unknown), "{text}");
+        }
+    }
+
+    #[test]
+    fn several_machines_that_hold_groups_are_confirmed_one_by_one() {
+        let both = |first, second| Err(ConfirmRefusal::Ambiguous(vec![name(first), name(second)]));
+        assert_eq!(find(&state_with("n2", false, &[2, 3]), "n2", false), both("n2-former-2", "n2-former-3"));
+        let state = state_with("n2", true, &[3, 5]);
+        assert_eq!(find(&state, "n2", false), both("n2-former-3", "n2-current"));
+        assert_eq!(find(&state, "n2-former-3", false), Ok(DownMember::Former(NodeId(3))));
+        let blocks_nothing = down_member(&state, &name("n2"), |_| false, |_, _, _| false);
+        assert_eq!(blocks_nothing, Ok(DownMember::Current(name("n2"))));
+    }
+
+    #[test]
+    fn a_former_member_is_shown_under_a_name_that_selects_it() {
+        assert_eq!(display_name(&state_with("n2", false, &[3]), NodeId(3)), Some(name("n2")));
+        for text in ["n2", &"n".repeat(NAME_LEN_MAX)] {
+            let state = state_with(text, true, &[3, 5]);
+            let shown = crate::overview::name(&state, NodeId(3)).unwrap();
+            assert_ne!(shown, name(text), "the planner would take its groups for those of the new member");
+            assert_eq!(find(&state, shown.as_str(), false), Ok(DownMember::Former(NodeId(3))));
+        }
+    }
+}
