@@ -10,12 +10,14 @@
 //! * [`peers`]: which node was heard from, on which network, how long ago.
 //! * [`incarnation`]: a node that came back is told from a copy of it.
 //! * [`voters`]: which members vote.
+//! * [`force`]: which of several surviving nodes may force a quorum.
 //! * [`fence_vote`]: the third vote of two nodes that have fence devices and no witness.
 //!
 //! What it deliberately does not do: leases, which are crate `lease`'s, and switching machines off.
 
 pub mod datagram;
 pub mod fence_vote;
+pub mod force;
 pub mod incarnation;
 pub mod peers;
 pub mod timers;

@@ -52,7 +52,7 @@ pub use acknowledged::PositionNote;
 pub use beat::{Tokio, beat, engine_follows};
 pub use executor::{DedicatedThread, DiskExecutor};
 pub use failure::Failure;
-pub use force::{WitnessLog, force_quorum};
+pub use force::{LogSummary, WitnessLog, force_quorum};
 pub use handle::{ChangeError, Changes, Engine, ProposeError, StartError, TransferError};
 pub use lease_hooks::{LeadingTerm, LeaseHooks, NoLeases, QuorumMoves};
 pub use machine_store::NoticeSink;

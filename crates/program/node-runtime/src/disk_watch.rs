@@ -1,13 +1,27 @@
-//! Reports when the disk of the data directory is nearly full, and when it has space again.
+//! Watches the free space for the data directory, and keeps the cluster from depending on a disk that is nearly full.
+//!
+//! A node whose disk is full stops its database. So a leader hands over at the warning, while it can still write the
+//! change of voters. Of two nodes without a third vote, the only vote moves with the leadership.
 
 use crate::node::Node;
+use model::NodeId;
 use node_data::clock;
 use node_data::disk_space::{NEARLY_FULL, free_bytes};
+use peer_network::paths;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long another node may take to report its free space.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A successor needs this many more free bytes, so that two nodes that are both low on space do not hand over back and
+/// forth.
+const SUCCESSOR_MARGIN: u64 = 16 << 20;
 
 /// Watches the free space, for ever.
 pub(crate) async fn watch(node: Arc<Node>) {
@@ -24,7 +38,85 @@ pub(crate) async fn watch(node: Arc<Node>) {
                 short = false;
                 node.log.raise(events::DiskSpaceBack { path: path.clone(), free_mib });
             }
+            if node.id().is_some() && node.quorum().leader == node.id() {
+                hand_over_if_low(&node, free).await;
+                take_vote_of_low_partner(&node, free).await;
+            }
         }
-        clock::beat(LOOK).await;
+        clock::beat(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether a node with `free` bytes should give way to one with `other_free` bytes.
+fn should_give_way(free: u64, other_free: u64) -> bool {
+    free < NEARLY_FULL && other_free >= free + SUCCESSOR_MARGIN
+}
+
+/// The nodes that should lead instead of one with `free` bytes, the one with the most space first.
+fn successors(free: u64, mut others: Vec<(NodeId, u64)>) -> Vec<NodeId> {
+    others.retain(|(_, other_free)| should_give_way(free, *other_free));
+    others.sort_by_key(|(_, other_free)| std::cmp::Reverse(*other_free));
+    others.into_iter().map(|(id, _)| id).collect()
+}
+
+/// The free bytes of the other nodes that are up, are not stopping, and answer.
+async fn free_space_of_others(node: &Node) -> Vec<(NodeId, u64)> {
+    let others = node.others().into_iter().map(|other| other.id);
+    let queries = others.filter(|id| node.is_up(*id) && !node.leading.is_leaving(*id)).map(|id| async move {
+        let free = node.call_json::<Option<u64>>(id, paths::FREE_SPACE, &(), QUERY_TIMEOUT).await;
+        Some((id, free.ok()??))
+    });
+    futures::future::join_all(queries).await.into_iter().flatten().collect()
+}
+
+async fn hand_over_if_low(node: &Node, free: u64) {
+    if free >= NEARLY_FULL {
+        return;
+    }
+    let successors = successors(free, free_space_of_others(node).await);
+    if !successors.is_empty() {
+        node.hand_over_to(successors, "its disk is nearly full").await;
+    }
+}
+
+/// Two nodes whose third vote is down need each other for a majority. If the follower's disk is nearly full, the leader
+/// votes alone. `membership::voters` keeps it so until the third vote is back.
+async fn take_vote_of_low_partner(node: &Node, free: u64) {
+    let (Some(engine), state) = (node.engine(), node.state()) else { return };
+    let lacks_third_vote = !state.witnesses.is_empty() && !state.witnesses.keys().any(|id| node.is_up(*id));
+    if state.nodes.len() != 2 || !lacks_third_vote || engine.standing().voters.len() == 1 {
+        return;
+    }
+    if free_space_of_others(node).await.iter().any(|(_, partner_free)| should_give_way(*partner_free, free)) {
+        let _one_at_a_time = node.changing_members.lock().await;
+        let alone = BTreeSet::from([engine.standing().node]);
+        if let Err(error) = engine.change_voters(alone, VOTER_CHANGE_TIMEOUT).await {
+            tracing::info!(%error, "the node with a nearly full disk still votes; the change is retried");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn a_leader_that_is_low_on_space_hands_over_to_the_node_with_the_most() {
+        let others = vec![(NodeId(2), 100 * MIB), (NodeId(3), 40 * MIB), (NodeId(4), 900 * MIB)];
+        assert_eq!(successors(30 * MIB, others.clone()), [NodeId(4), NodeId(2)]);
+        assert_eq!(successors(NEARLY_FULL, others), []);
+    }
+
+    #[test]
+    fn a_successor_does_not_hand_back_when_both_disks_fluctuate() {
+        for (free, other_free) in (0..100).flat_map(|own| (0..100).map(move |other| (own * MIB, other * MIB)))
+        {
+            if should_give_way(free, other_free) {
+                assert!(!should_give_way(other_free - 8 * MIB, free + 8 * MIB), "{free} {other_free}");
+            }
+        }
+        assert!(should_give_way(5 * MIB, 50 * MIB), "both are low, but one will be full much sooner");
     }
 }

@@ -7,6 +7,10 @@
 //!   lost nodes are a majority without it, they are fenced and left off, or somebody promises that their data is wiped
 //!   before they start again.
 //! * The lost nodes are evicted, so that the forced one confirms none of them.
+//!
+//! Other nodes may survive too ([`survivors`]). They follow the forced node, and get their votes back from it.
+
+pub mod survivors;
 
 use crate::node::Node;
 use crate::problems::internal;
@@ -16,18 +20,18 @@ use model::stored::{Actor, ClusterState, Command, Identity};
 use model::{NodeId, NodeName, Revision};
 use node_data::clock;
 use peer_network::paths;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use store::engine::{DedicatedThread, IfMissing, WitnessLog, force_quorum, open_file};
+use survivors::{OtherNodes, names};
 
 /// How long the witness may take to retire.
 const RETIRE: Duration = Duration::from_secs(5);
 
-/// So often it is asked for its log, with a pause between: just after its start, a node has not greeted it yet.
-const ATTEMPTS: u32 = 10;
+/// For so long the request for its log is retried: just after its start, a node has not greeted it yet.
+const WITNESS_RETRY_PERIOD: Duration = Duration::from_secs(5);
 
 /// How long the forced node may take until it leads.
 const LEADS: Duration = Duration::from_secs(30);
@@ -56,17 +60,31 @@ pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
 /// Makes this node the only voter, without the nodes that are lost for good.
 ///
 /// # Errors
-/// [`Problem`]: there is a quorum, a node is not lost, or nobody has promised what has to be promised.
+/// [`Problem`]: there is a quorum, a node is not lost, another survivor has to be forced instead, or nobody has promised
+/// what has to be promised.
 pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Result<Revision, Problem> {
     let _one_at_a_time = node.entering.lock().await;
-    let own = node.member_id()?;
+    node.member_id()?;
+    if node.quorum().has {
+        return Err(Problem::new(
+            ProblemKind::Conflict,
+            "the cluster has a quorum: there is nothing to force",
+        )
+        .next("steadfast node evict NODE removes a lost node"));
+    }
     let state = node.state();
-    let lost = lost_nodes(node, &state, own, request)?;
+    let others = node.others().into_iter().map(|other| (other.id, other.name)).collect();
+    let others = OtherNodes::divide(others, |id| node.is_up(id), &request.lost)?;
+    let witness = state.witnesses.keys().next().copied();
+    // Retiring the witness cannot be undone, and its log is gone afterwards, so whatever can be refused is refused first.
+    must_be_promised(node, &state, &others, witness.is_some(), request)?;
+    others.check_survivors(node, None).await?;
     if request.fence {
-        switch_all_off(node, &state, &lost).await?;
+        switch_all_off(node, &state, &others.lost).await?;
     }
     let (log, told) = tell_witness(node, &state).await;
-    must_be_promised(node, &state, &lost, told, request)?;
+    must_be_promised(node, &state, &others, told, request)?;
+    others.check_survivors(node, witness.filter(|_| !told)).await?;
     rewrite(node, log).await?;
     node.confirmation.is_given.store(true, Ordering::Relaxed);
     node.engine_wanted.notify_one();
@@ -78,48 +96,34 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let names: Vec<String> = lost.iter().map(|(_, name)| name.to_string()).collect();
-    node.log.raise(events::QuorumForced { node: node.name().clone(), lost: names.join(", ") });
-    let witnesses = state.witnesses.values().map(|witness| witness.name.clone());
-    let mut revision = node.state().revision;
-    for (_, name) in lost.iter().filter(|_| request.fence) {
-        node.write(actor.clone(), Command::ConfirmDown { node: name.clone(), incarnation: None }).await?;
-    }
-    for name in lost.into_iter().map(|(_, name)| name).chain(witnesses) {
-        revision = node.write(actor.clone(), Command::Evict { node: name }).await?.revision;
-    }
-    Ok(revision)
+    let lost = names(&others.lost).replace(',', ", ");
+    node.log.raise(events::QuorumForced { node: node.name().clone(), lost });
+    evict(node, actor, &state, &others.lost, request.fence).await
 }
 
-/// The other nodes, each of which has to be named and silent.
-fn lost_nodes(
+/// Evicts the witness and the lost nodes. The groups of nodes that were fenced are freed first.
+async fn evict(
     node: &Node,
+    actor: Actor,
     state: &ClusterState,
-    own: NodeId,
-    request: &QuorumForce,
-) -> Result<Vec<(NodeId, NodeName)>, Problem> {
-    let conflict = |text: String| Problem::new(ProblemKind::Conflict, text);
-    if node.quorum().has {
-        return Err(conflict("the cluster has a quorum: there is nothing to force".to_owned())
-            .next("steadfast node evict NODE removes a lost node"));
+    lost: &[(NodeId, NodeName)],
+    are_fenced: bool,
+) -> Result<Revision, Problem> {
+    let lost = || lost.iter().map(|(_, name)| name.clone());
+    let fenced = lost().filter(|_| are_fenced).map(|node| Command::ConfirmDown { node, incarnation: None });
+    let witnesses = state.witnesses.values().map(|witness| witness.name.clone());
+    let commands: Vec<Command> =
+        fenced.chain(witnesses.chain(lost()).map(|node| Command::Evict { node })).collect();
+    let mut revision = node.state().revision;
+    for command in commands {
+        match node.write(actor.clone(), command).await {
+            Ok(written) => revision = written.revision,
+            // It was evicted by an entry that this node had not applied before it was forced.
+            Err(problem) if problem.kind == ProblemKind::NotFound => {}
+            Err(problem) => return Err(problem),
+        }
     }
-    let others = state.nodes.iter().filter(|(id, _)| **id != own);
-    let others: Vec<(NodeId, NodeName)> = others.map(|(id, record)| (*id, record.name.clone())).collect();
-    let named: BTreeSet<&str> = request.lost.iter().map(String::as_str).collect();
-    let all: BTreeSet<&str> = others.iter().map(|(_, name)| name.as_str()).collect();
-    if named != all {
-        let words = all.iter().copied().collect::<Vec<_>>();
-        let text = format!(
-            "changes that only the others have would be lost, and so would these nodes: name each that is lost for good \
-             and switched off: {}",
-            words.join(", ")
-        );
-        return Err(conflict(text).next(format!("steadfast quorum force --lost {}", words.join(","))));
-    }
-    if let Some((_, up)) = others.iter().find(|(id, _)| node.is_up(*id)) {
-        return Err(conflict(format!("node {up} is not lost: it is heard from")).next("steadfast status"));
-    }
-    Ok(others)
+    Ok(revision)
 }
 
 /// Switches the lost nodes off by their fence devices. Nobody switches them on again.
@@ -159,7 +163,8 @@ async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
         }
         return (WitnessLog::default(), retired.is_ok());
     }
-    for _ in 0..ATTEMPTS {
+    let deadline = tokio::time::Instant::now() + WITNESS_RETRY_PERIOD;
+    while tokio::time::Instant::now() < deadline {
         match engine.witness_log(*id).await {
             Ok(log) => {
                 let retired = node.call_json::<()>(*id, paths::RETIRE, &(), RETIRE).await;
@@ -175,7 +180,7 @@ async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
 fn must_be_promised(
     node: &Node,
     state: &ClusterState,
-    lost: &[(NodeId, NodeName)],
+    OtherNodes { lost, survivors }: &OtherNodes,
     told: bool,
     request: &QuorumForce,
 ) -> Result<(), Problem> {
@@ -184,10 +189,12 @@ fn must_be_promised(
     // With the only vote they wait for a confirmation, which nobody gives them.
     let are_majority = voters.len() > 1 && votes * 2 > voters.len();
     let is_promised = lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|it| it == name.as_str()));
-    if request.fence || is_promised || (told && !are_majority) {
+    // In a larger cluster a lost node could be confirmed or elected by another lost node, or by a survivor.
+    let is_pair = lost.len() == 1 && survivors.is_empty();
+    if request.fence || is_promised || (told && is_pair && !are_majority) {
         return Ok(());
     }
-    let names = lost.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(",");
+    let names = names(lost);
     let why = match state.witnesses.values().next() {
         Some(witness) if !told => format!("the witness {} cannot be told", witness.name),
         _ => "no witness would stop them".to_owned(),

@@ -1,6 +1,7 @@
 //! Handing the leadership to another node, and with it the only vote of two nodes.
 
 use crate::node::{Node, TheEngine};
+use model::NodeId;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,6 +16,12 @@ impl Node {
     pub async fn hand_over(&self, reason: &str) -> bool {
         let _voters_stay = self.changing_members.lock().await;
         self.hand_over_while_locked(reason).await
+    }
+
+    /// As [`Self::hand_over`], to the first of `candidates` that can take over.
+    pub(crate) async fn hand_over_to(&self, candidates: Vec<NodeId>, reason: &str) -> bool {
+        let _voters_stay = self.changing_members.lock().await;
+        self.transfer_to_first(candidates, reason).await
     }
 
     /// Shares the only vote with the other one of two nodes, unless that is down or stopping too. The next leader makes
@@ -36,13 +43,14 @@ impl Node {
 
     /// As [`Self::hand_over`], for a caller that holds `changing_members`.
     pub(crate) async fn hand_over_while_locked(&self, reason: &str) -> bool {
+        // A witness would only hand over itself.
+        self.transfer_to_first(self.others().iter().map(|other| other.id).collect(), reason).await
+    }
+
+    async fn transfer_to_first(&self, candidates: Vec<NodeId>, reason: &str) -> bool {
         let Some(engine) = self.engine() else { return false };
         self.share_only_vote(&engine).await;
-        for id in engine.standing().voters {
-            // A witness would only hand over itself.
-            if Some(id) == self.id() || !self.is_up(id) || self.book.is_witness(id) {
-                continue;
-            }
+        for id in candidates.into_iter().filter(|id| self.is_up(*id)) {
             if engine.transfer_leadership(id).await.is_ok() {
                 if let Some(to) = self.book.member(id) {
                     let (from, to) = (self.name().clone(), to.name);

@@ -37,6 +37,12 @@ pub const MEMBERS: &str = "/peer/v1/members";
 pub const WITNESS: &str = "/peer/v1/witness";
 /// To a witness: its cluster goes on without it. Answered once it has left for good. Since protocol 2.
 pub const RETIRE: &str = "/peer/v1/retire";
+/// Before a quorum is forced: the numbers of the lost nodes, answered with a `store::engine::LogSummary`. Daemons of
+/// protocol 2 do not serve it.
+pub const LOG_SUMMARY: &str = "/peer/v1/log-summary";
+/// The free space for the asked node's data directory, in bytes; `null` if it is unknown. Daemons of protocol 2 do not
+/// serve it.
+pub const FREE_SPACE: &str = "/peer/v1/free-space";
 /// Whether a place can have the third vote, as seen from the asked node: a [`model::stored::VotePlace`], answered with
 /// `third_vote::settings::Tried`. Since protocol 2.
 pub const TRY_VOTE_PLACE: &str = "/peer/v1/try-vote-place";

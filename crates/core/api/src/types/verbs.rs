@@ -23,7 +23,7 @@ pub struct MoveRequest {
 /// Go on without a majority that is lost for good.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuorumForce {
-    /// All other nodes: each is lost for good, and switched off.
+    /// The nodes that are lost for good, and switched off. All other nodes must be up.
     pub lost: Vec<String>,
     /// Those of them whose data is wiped before they start again.
     #[serde(default)]

@@ -86,7 +86,7 @@ catalogue! {
         /// why
         reason: String,
     } => "Node {from} hands the leadership to node {to}: {reason}."
-    cause: "The leader stops in order, or is to be evicted, and spares the cluster an election.",
+    cause: "The leader is shutting down, is being evicted, or is low on disk space, and spares the cluster an election.",
     remedy: "Nothing is wrong.";
 
     20205 VoterPromoted "VOTER_PROMOTED" Information {
@@ -104,7 +104,7 @@ catalogue! {
         node: NodeName,
         /// the nodes that it goes on without
         lost: String,
-    } => "Node {node} was forced to go on without {lost}, and has the only vote."
+    } => "Node {node} was forced to go on without {lost}."
     cause: "Somebody ran `steadfast quorum force`, because the majority was lost for good.",
     remedy: "Let new nodes join: `steadfast token create`. Wipe the data directories of the lost nodes before they start \
              again.";

@@ -19,6 +19,7 @@ use openraft::Membership;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,23 @@ impl WitnessLog {
     }
 }
 
+/// What surviving nodes compare before one of them is forced. Sent between nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogSummary {
+    /// Term and index of the last entry.
+    pub last_entry: Option<(u64, u64)>,
+    /// The voters that the log names last: two sets during a joint change.
+    pub voters: Vec<BTreeSet<NodeId>>,
+}
+
 impl<R: AsyncRuntime> Engine<R> {
+    /// Summarises the log of this node.
+    #[must_use]
+    pub fn log_summary(&self) -> LogSummary {
+        let voters = self.with_metrics(|it| it.membership_config.membership().get_joint_config().clone());
+        LogSummary { last_entry: self.0.peers.logs.last().map(|id| (id.leader_id.term, id.index)), voters }
+    }
+
     /// Fetches what a witness has beyond the changes that are committed here.
     ///
     /// # Errors

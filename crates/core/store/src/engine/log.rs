@@ -86,6 +86,12 @@ impl LogStore {
         self.lost().is_some() && candidates_last < self.acknowledged.position().last
     }
 
+    /// The last entry, also if it was purged.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        let log = self.log();
+        log.last.max(log.purged)
+    }
+
     /// The vote as it is on the disk.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.log().vote

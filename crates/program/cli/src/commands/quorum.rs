@@ -28,13 +28,14 @@ pub(crate) enum Command {
     Show(Format),
     /// Take the third vote from its place
     Clear,
-    /// Go on with this node alone, because the majority is lost for good
+    /// Go on with the surviving nodes, because the majority is lost for good
     ///
-    /// Only for disasters: changes that none but the lost nodes had are lost. Switch the lost nodes off first. They are
-    /// evicted; if they start again, they have to join anew. The witness, if it can be reached, contributes what it has,
-    /// and retires. Afterwards let new nodes and a new witness join.
+    /// Only for disasters: changes that none but the lost nodes had are lost. Switch the lost nodes off, start all others,
+    /// and run this on one of them. If another survivor has newer changes, the command names it and changes nothing. The
+    /// lost nodes are evicted; if they start again, they have to join again. The witness, if it can be reached, contributes
+    /// what it has, and retires. Afterwards let new nodes and a new witness join.
     Force {
-        /// Every other node, each of which is lost for good and switched off
+        /// Every node that is lost for good and switched off
         #[arg(long, value_name = "NODES", value_delimiter = ',')]
         lost: Vec<NodeName>,
         /// Those whose data directory will be wiped before they start again; asked for where no witness would stop them

@@ -155,6 +155,8 @@ fn members() -> Router<Arc<Node>> {
         .route(peer_paths::HELLO, post(peers::hello))
         .route(peer_paths::MEMBERS, post(peers::members))
         .route(peer_paths::WITNESS, post(peers::witness))
+        .route(peer_paths::LOG_SUMMARY, post(peers::log_summary))
+        .route(peer_paths::FREE_SPACE, post(peers::free_space))
         .route(peer_paths::TRY_VOTE_PLACE, post(third_vote::try_place))
         .route(peer_paths::EVENTS, post(peers::events))
         .route(peer_paths::PLAN_INPUTS, post(peers::plan_inputs))

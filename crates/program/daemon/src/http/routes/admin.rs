@@ -73,7 +73,11 @@ pub async fn force_quorum(
 ) -> Answer<Changed> {
     only_here(&connection)?;
     let revision = node_runtime::force::force(&node, actor, &request).await?;
-    let mut text = format!("{} goes on alone; let new nodes join, and a new witness", node.name());
+    let mut text = match node.state().nodes.values().map(|it| it.name.as_str()).collect::<Vec<_>>().as_slice()
+    {
+        [alone] => format!("{alone} goes on alone; let new nodes join, and a new witness"),
+        all => format!("the cluster goes on with {}; let new nodes join, and a new witness", all.join(", ")),
+    };
     if request.fence {
         text.push_str(
             "; the lost nodes stay switched off: wipe their `data_dir` before their daemons start again",

@@ -14,14 +14,14 @@ use model::stored::{
     Actor, EventRecord, Hello, HelloAnswer, JoinAnswer, JoinRequest, MemberHint, NodeInventory, Outcome,
     PackageVersion, Proposal, WitnessBriefing,
 };
-use model::{ContentHash, NodeName, TypeName};
+use model::{ContentHash, NodeId, NodeName, TypeName};
 use node_runtime::Node;
 use node_runtime::types::LibraryType;
 use node_runtime::{enter, hello};
 use resource_api::TypeDescription;
 use resource_api::message::TypeStanding;
 use std::sync::Arc;
-use store::engine::ProposeError;
+use store::engine::{LogSummary, ProposeError};
 
 fn no_engine(node: &Node) -> Problem {
     Problem::new(ProblemKind::Unavailable, node_runtime::status::why_not(node).0)
@@ -90,6 +90,20 @@ pub(super) async fn members(State(node): State<Arc<Node>>, _: AnyLife) -> Answer
 pub(super) async fn witness(State(node): State<Arc<Node>>, _: AnyLife) -> Answer<WitnessBriefing> {
     let (state, members) = (node.state(), node.book.members());
     Ok(Json(WitnessBriefing { revision: state.revision, profile: state.spec.profile, members }))
+}
+
+/// The end of this node's log, for a node that is about to force a quorum.
+pub(super) async fn log_summary(
+    State(node): State<Arc<Node>>,
+    _: Peer,
+    Body(lost): Body<Vec<NodeId>>,
+) -> Answer<LogSummary> {
+    Ok(Json(node_runtime::force::survivors::log_summary(&node, &lost)?))
+}
+
+/// The free space for this node's data directory, in bytes.
+pub(super) async fn free_space(State(node): State<Arc<Node>>, _: Peer) -> Answer<Option<u64>> {
+    Ok(Json(node_data::disk_space::free_bytes(node.dir.path())))
 }
 
 /// This node's own events.

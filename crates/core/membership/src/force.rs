@@ -1,0 +1,85 @@
+//! Decides whether a node may force a quorum while other nodes survive.
+//!
+//! The forced node becomes the only voter, and the other survivors follow it as they would follow any new leader. That is
+//! safe if it has the newest log, and if the others cannot elect a leader without it. The caller queries the survivors, and
+//! must not answer such a query itself from before its first query until its database is rewritten: of two concurrent
+//! commands at least one then fails. The test `forced_survivors` explores these rules.
+
+use model::NodeId;
+use std::collections::BTreeSet;
+
+/// The log of a surviving node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Survivor {
+    /// The node.
+    pub id: NodeId,
+    /// Term and index of its last entry.
+    pub last_entry: Option<(u64, u64)>,
+    /// The voters that its log names last: two sets during a joint change.
+    pub voters: Vec<BTreeSet<NodeId>>,
+}
+
+/// The reason for which a node must not force a quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refusal {
+    /// This survivor has the newest log, which would be overwritten.
+    NewerLog(NodeId),
+    /// This survivor could be elected without the forced node, and lead a second cluster.
+    CouldBeElected(NodeId),
+}
+
+/// Checks that `own` may force a quorum. `witness` is a witness or vote place that may still give its vote.
+///
+/// # Errors
+/// [`Refusal`].
+pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Result<(), Refusal> {
+    let newest = others.iter().max_by_key(|other| other.last_entry);
+    if let Some(newest) = newest.filter(|newest| newest.last_entry > own.last_entry) {
+        return Err(Refusal::NewerLog(newest.id));
+    }
+    let could_win = |candidate: NodeId, log: &Survivor| {
+        let electors = others.iter().filter(|other| other.last_entry <= log.last_entry);
+        let electors: BTreeSet<NodeId> = electors.map(|other| other.id).chain(witness).collect();
+        log.voters.iter().any(|set| set.contains(&candidate))
+            && log.voters.iter().all(|set| set.intersection(&electors).count() * 2 > set.len())
+    };
+    // If `own` is the former leader, the others may still receive its log.
+    match others.iter().find(|other| could_win(other.id, other) || could_win(other.id, own)) {
+        Some(candidate) => Err(Refusal::CouldBeElected(candidate.id)),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn survivor(id: u64, last_entry: (u64, u64), voters: &[&[u64]]) -> Survivor {
+        let voters = voters.iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
+        Survivor { id: NodeId(id), last_entry: Some(last_entry), voters }
+    }
+
+    #[test]
+    fn a_later_term_is_newer_than_a_longer_log() {
+        let all: &[&[u64]] = &[&[1, 2, 3, 4, 5, 6]];
+        let others = [survivor(2, (2, 5), all), survivor(3, (2, 6), all)];
+        assert_eq!(check(&survivor(1, (1, 9), all), &others, None), Err(Refusal::NewerLog(NodeId(3))));
+        assert_eq!(check(&survivor(1, (2, 6), all), &others, None), Ok(()));
+    }
+
+    #[test]
+    fn a_witness_that_was_not_retired_counts_as_an_elector_in_both_sets_of_a_joint_change() {
+        let with = |voters: &[&[u64]], witness| {
+            check(&survivor(1, (1, 9), voters), &[survivor(2, (1, 9), voters)], witness)
+        };
+        assert_eq!(with(&[&[2, 3, 9]], Some(NodeId(9))), Err(Refusal::CouldBeElected(NodeId(2))));
+        assert_eq!(with(&[&[2, 3, 9]], None), Ok(()));
+        assert_eq!(with(&[&[2, 3, 9], &[3]], Some(NodeId(9))), Ok(()));
+    }
+
+    #[test]
+    fn a_node_that_has_no_log_yet_is_no_obstacle() {
+        let joining = Survivor { id: NodeId(4), last_entry: None, voters: Vec::new() };
+        assert_eq!(check(&survivor(1, (1, 9), &[&[1, 2, 3]]), &[joining], None), Ok(()));
+    }
+}

@@ -1,0 +1,249 @@
+//! A model of `steadfast quorum force` with several survivors, around the real `membership::force::check`.
+//!
+//! Four nodes run Raft until some of them are lost for good. Then the command is run on two survivors, concurrently and
+//! repeatedly, and may be aborted at any step, while elections and replication continue among the survivors. In every
+//! order of steps there is at most one cluster, and it has each acknowledged entry that a survivor had. Each rule is left
+//! out once, and the harm has to be found. Not modelled: the witness and lost nodes that return (see `forced_quorum`).
+
+use membership::force::{Survivor, check};
+use model::NodeId;
+use std::collections::BTreeSet;
+
+const NODES: usize = 4;
+const TERMS_MAX: u8 = 2;
+const ENTRIES_MAX: usize = 2;
+
+/// The nodes on which the command is run.
+const FORCED_ON: [usize; 2] = [0, 1];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Rule {
+    /// A node on which the command is running answers no query.
+    MutualExclusion,
+    /// Only a node with the newest log is forced.
+    NewestLog,
+    /// The other survivors cannot elect a leader.
+    NoOtherMajority,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Harm {
+    TwoClusters,
+    LostEntry,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    term: u8,
+    /// The entry makes this node the only voter.
+    forced: Option<usize>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Node {
+    term: u8,
+    leads: bool,
+    log: Vec<Entry>,
+    /// While the command is running: the logs that the other survivors have reported.
+    reports: Option<Vec<(usize, Vec<Entry>)>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct State {
+    nodes: [Node; NODES],
+    is_after_loss: bool,
+    is_forced: bool,
+    /// Index and term.
+    acknowledged: BTreeSet<(usize, u8)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Model {
+    voters: &'static [usize],
+    lost: &'static [usize],
+    without: Option<Rule>,
+}
+
+fn last_entry(log: &[Entry]) -> Option<(u64, u64)> {
+    log.last().map(|entry| (entry.term.into(), log.len() as u64))
+}
+
+fn has(log: &[Entry], (index, term): (usize, u8)) -> bool {
+    log.get(index) == Some(&Entry { term, forced: None })
+}
+
+fn forced_node(log: &[Entry]) -> Option<usize> {
+    log.iter().rev().find_map(|entry| entry.forced)
+}
+
+impl Model {
+    fn alive(self, state: &State) -> Vec<usize> {
+        (0..NODES).filter(|id| !state.is_after_loss || !self.lost.contains(id)).collect()
+    }
+
+    /// Every state that one step leads to.
+    fn next(self, state: &State) -> Result<Vec<State>, Harm> {
+        let mut next = vec![State { is_after_loss: true, ..state.clone() }];
+        for id in self.alive(state) {
+            next.extend(self.elect(state, id)?);
+            if state.nodes[id].leads {
+                next.extend(self.lead(state, id));
+            }
+            if state.is_after_loss && FORCED_ON.contains(&id) {
+                next.extend(self.force(state, id)?);
+            }
+        }
+        Ok(next)
+    }
+
+    /// An election by each majority of the original voters.
+    fn elect(self, state: &State, id: usize) -> Result<Vec<State>, Harm> {
+        let (log, mut next) = (&state.nodes[id].log, Vec::new());
+        let mut electors = self.alive(state);
+        electors.retain(|other| {
+            self.voters.contains(other) && last_entry(&state.nodes[*other].log) <= last_entry(log)
+        });
+        for mask in 0..1_u8 << NODES {
+            let quorum: Vec<usize> = (0..NODES).filter(|other| mask >> other & 1 == 1).collect();
+            let is_quorum =
+                quorum.len() * 2 > self.voters.len() && quorum.iter().all(|it| electors.contains(it));
+            if !is_quorum || !quorum.contains(&id) || forced_node(log).is_some() {
+                continue;
+            }
+            if state.is_forced {
+                return Err(Harm::TwoClusters);
+            }
+            let term = quorum.iter().map(|other| state.nodes[*other].term).max().unwrap_or(0) + 1;
+            if term <= TERMS_MAX && log.len() < ENTRIES_MAX {
+                let mut elected = state.clone();
+                for other in quorum {
+                    (elected.nodes[other].term, elected.nodes[other].leads) = (term, other == id);
+                }
+                elected.nodes[id].log.push(Entry { term, forced: None });
+                next.push(elected);
+            }
+        }
+        Ok(next)
+    }
+
+    /// A leader appends, replicates to one node, or acknowledges its last entry.
+    fn lead(self, state: &State, id: usize) -> Vec<State> {
+        let (leader, mut next) = (&state.nodes[id], Vec::new());
+        let mut add = |change: &dyn Fn(&mut State)| {
+            let mut changed = state.clone();
+            change(&mut changed);
+            next.push(changed);
+        };
+        if leader.log.len() < ENTRIES_MAX && !state.is_after_loss {
+            add(&|it| it.nodes[id].log.push(Entry { term: leader.term, forced: None }));
+        }
+        for other in self.alive(state).into_iter().filter(|other| *other != id) {
+            if state.nodes[other].term <= leader.term {
+                add(&|it| {
+                    let follower = &mut it.nodes[other];
+                    (follower.term, follower.leads, follower.log) = (leader.term, false, leader.log.clone());
+                });
+            }
+        }
+        let last = (leader.log.len() - 1, leader.term);
+        let copies = self.voters.iter().filter(|voter| has(&state.nodes[**voter].log, last)).count();
+        if copies * 2 > self.voters.len() && !state.is_after_loss {
+            add(&|it| _ = it.acknowledged.insert(last));
+        }
+        next
+    }
+
+    /// The command starts, is aborted, queries the next survivor, or rewrites the database.
+    fn force(self, state: &State, id: usize) -> Result<Vec<State>, Harm> {
+        let with_reports = |reports| {
+            let mut next = state.clone();
+            next.nodes[id].reports = reports;
+            next
+        };
+        let Some(reports) = &state.nodes[id].reports else { return Ok(vec![with_reports(Some(Vec::new()))]) };
+        let mut next = vec![with_reports(None)];
+        if let Some(other) = self.alive(state).into_iter().filter(|other| *other != id).nth(reports.len()) {
+            if state.nodes[other].reports.is_none() || self.without == Some(Rule::MutualExclusion) {
+                let report = (other, state.nodes[other].log.clone());
+                next.push(with_reports(Some(reports.iter().cloned().chain([report]).collect())));
+            }
+        } else if forced_node(&state.nodes[id].log) != Some(id) && self.permits(state, id, reports) {
+            next.push(self.rewrite(with_reports(None), id)?);
+        }
+        Ok(next)
+    }
+
+    fn permits(self, state: &State, id: usize, reports: &[(usize, Vec<Entry>)]) -> bool {
+        let survivor = |id: usize, log: &[Entry]| {
+            let voters = forced_node(log).map_or_else(|| self.voters.to_vec(), |forced| vec![forced]);
+            let voters = voters.into_iter().map(|voter| NodeId(voter as u64)).collect();
+            let voters = if self.without == Some(Rule::NoOtherMajority) { Vec::new() } else { vec![voters] };
+            Survivor { id: NodeId(id as u64), last_entry: last_entry(log), voters }
+        };
+        let mut own = survivor(id, &state.nodes[id].log);
+        if self.without == Some(Rule::NewestLog) {
+            own.last_entry = Some((u64::MAX, 0));
+        }
+        let others: Vec<Survivor> = reports.iter().map(|(other, log)| survivor(*other, log)).collect();
+        check(&own, &others, None).is_ok()
+    }
+
+    fn rewrite(self, mut state: State, id: usize) -> Result<State, Harm> {
+        if std::mem::replace(&mut state.is_forced, true) {
+            return Err(Harm::TwoClusters);
+        }
+        let survives = |entry| self.alive(&state).iter().any(|other| has(&state.nodes[*other].log, entry));
+        if state.acknowledged.iter().any(|entry| survives(*entry) && !has(&state.nodes[id].log, *entry)) {
+            return Err(Harm::LostEntry);
+        }
+        let node = &mut state.nodes[id];
+        (node.term, node.leads) = (node.term + 1, true);
+        node.log.push(Entry { term: node.term, forced: Some(id) });
+        Ok(state)
+    }
+
+    /// All reachable states, or the first harm.
+    fn explore(self) -> Result<BTreeSet<State>, Harm> {
+        let (mut seen, mut left) = (BTreeSet::from([State::default()]), vec![State::default()]);
+        while let Some(state) = left.pop() {
+            for mut next in self.next(&state)? {
+                for lost in self.lost.iter().filter(|_| next.is_after_loss) {
+                    next.nodes[*lost] = Node::default();
+                }
+                if seen.insert(next.clone()) {
+                    left.push(next);
+                }
+            }
+        }
+        Ok(seen)
+    }
+}
+
+/// Two of four voters survive.
+const HALF: Model = Model { voters: &[0, 1, 2, 3], lost: &[2, 3], without: None };
+
+/// The only voter is lost, and three learners survive.
+const LEARNERS: Model = Model { voters: &[3], lost: &[3], without: None };
+
+/// A learner and a majority of the voters survive.
+const MAJORITY: Model = Model { voters: &[1, 2, 3], lost: &[3], without: None };
+
+#[test]
+fn survivors_form_one_cluster_that_has_every_acknowledged_entry_of_theirs() {
+    for model in [HALF, LEARNERS] {
+        let states = model.explore().unwrap_or_else(|harm| panic!("{harm:?} in {model:?}"));
+        assert!(states.iter().any(|state| state.is_forced && !state.acknowledged.is_empty()), "{model:?}");
+    }
+    assert_eq!(MAJORITY.explore().err(), None);
+}
+
+#[test]
+fn each_rule_is_needed() {
+    for (model, rule, harm) in [
+        (HALF, Rule::MutualExclusion, Harm::TwoClusters),
+        (MAJORITY, Rule::NoOtherMajority, Harm::TwoClusters),
+        (HALF, Rule::NewestLog, Harm::LostEntry),
+    ] {
+        assert_eq!(Model { without: Some(rule), ..model }.explore().err(), Some(harm), "{rule:?}");
+    }
+}

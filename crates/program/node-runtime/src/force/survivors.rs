@@ -1,0 +1,157 @@
+//! Finds the lost and the surviving nodes of `quorum force`, and compares the logs of the survivors.
+//!
+//! `membership::force` has the rules.
+
+use crate::node::Node;
+use api::{Problem, ProblemKind};
+use membership::force::{self, Refusal, Survivor};
+use model::{NodeId, NodeName};
+use peer_network::paths;
+use std::time::Duration;
+use store::engine::LogSummary;
+
+/// How long a survivor may take to answer.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The other nodes of the cluster.
+#[derive(Debug)]
+pub(super) struct OtherNodes {
+    pub(super) lost: Vec<(NodeId, NodeName)>,
+    pub(super) survivors: Vec<(NodeId, NodeName)>,
+}
+
+fn conflict(text: impl Into<String>) -> Problem {
+    Problem::new(ProblemKind::Conflict, text)
+}
+
+/// The names, separated by commas as in the option `--lost`.
+pub(super) fn names(nodes: &[(NodeId, NodeName)]) -> String {
+    nodes.iter().map(|(_, name)| name.as_str()).collect::<Vec<_>>().join(",")
+}
+
+impl OtherNodes {
+    /// Divides the other nodes. `named` must be exactly those that are not up.
+    pub(super) fn divide(
+        others: Vec<(NodeId, NodeName)>,
+        is_up: impl Fn(NodeId) -> bool,
+        named: &[String],
+    ) -> Result<Self, Problem> {
+        let (survivors, lost): (Vec<_>, Vec<_>) = others.into_iter().partition(|(id, _)| is_up(*id));
+        let is_among =
+            |nodes: &[(NodeId, NodeName)], name: &str| nodes.iter().any(|(_, it)| it.as_str() == name);
+        if let Some(up) = named.iter().find(|name| is_among(&survivors, name)) {
+            return Err(conflict(format!("node {up} is not lost: it is heard from")).next("steadfast status"));
+        }
+        if lost.is_empty() && !survivors.is_empty() {
+            return Err(conflict("no node is lost: all are heard from").next("steadfast status"));
+        }
+        let command = format!("steadfast quorum force --lost {}", names(&lost));
+        if let Some(unknown) = named.iter().find(|name| !is_among(&lost, name)) {
+            let text = format!("`{unknown}` is not another node of this cluster; a witness is not named");
+            return Err(conflict(text).next(command.trim_end_matches(" --lost ")));
+        }
+        if lost.iter().any(|(_, name)| !named.iter().any(|it| it == name.as_str())) {
+            let text = format!(
+                "changes that only the silent nodes have would be lost, and so would these nodes: start those that \
+                 survive, and name each that is lost for good and switched off: {}",
+                names(&lost)
+            );
+            return Err(conflict(text).next(command));
+        }
+        Ok(Self { lost, survivors })
+    }
+
+    /// Checks that this node may be forced. The caller holds `Node::entering` until the database is rewritten. `witness`
+    /// is a witness or vote place that may still give its vote.
+    pub(super) async fn check_survivors(&self, node: &Node, witness: Option<NodeId>) -> Result<(), Problem> {
+        let lost: Vec<NodeId> = self.lost.iter().map(|(id, _)| *id).collect();
+        let mut others = Vec::new();
+        for (id, name) in &self.survivors {
+            let summary = node.call_json(*id, paths::LOG_SUMMARY, &lost, QUERY_TIMEOUT).await.map_err(|error| {
+                conflict(format!("nothing was forced, because the log of {name} cannot be compared: {error}")).next(format!(
+                    "on {name}: steadfast status. If it runs an older release, install this one and restart it. To go on \
+                     without it, switch it off and add it to --lost"
+                ))
+            })?;
+            others.push(survivor(*id, summary));
+        }
+        let own = survivor(node.member_id()?, own_summary(node)?);
+        force::check(&own, &others, witness).map_err(|refusal| match refusal {
+            Refusal::NewerLog(id) => {
+                let name = node.book.name(id);
+                conflict(format!("nothing was forced: {name} has changes that this node lacks"))
+                    .next(format!("run the same command on {name}"))
+            }
+            Refusal::CouldBeElected(id) => {
+                let name = node.book.name(id);
+                conflict(format!("nothing was forced: {name} could be elected without this node, and lead a second cluster"))
+                    .next(format!(
+                        "start the witness if there is one, and wait for the election. If there is still no quorum, run the \
+                         same command on {name}, or switch {name} off and add it to --lost"
+                    ))
+            }
+        })
+    }
+}
+
+fn survivor(id: NodeId, LogSummary { last_entry, voters }: LogSummary) -> Survivor {
+    Survivor { id, last_entry, voters }
+}
+
+fn own_summary(node: &Node) -> Result<LogSummary, Problem> {
+    let no_engine = || Problem::new(ProblemKind::Unavailable, crate::status::why_not(node).0);
+    Ok(node.engine().ok_or_else(no_engine)?.log_summary())
+}
+
+/// Answers a node that is about to force a quorum without `lost`.
+///
+/// # Errors
+/// [`Problem`]: this node is being forced itself, has a quorum, hears one of `lost`, or has no database.
+pub fn log_summary(node: &Node, lost: &[NodeId]) -> Result<LogSummary, Problem> {
+    let name = node.name();
+    let Ok(_not_being_forced) = node.entering.try_lock() else {
+        return Err(conflict(format!("`steadfast quorum force` or `steadfast join` is running on {name}")));
+    };
+    if node.quorum().has {
+        return Err(conflict(format!("{name} has a quorum")));
+    }
+    if let Some(up) = lost.iter().find(|id| node.is_up(**id)) {
+        return Err(conflict(format!("{} is not lost: {name} hears it", node.book.name(*up))));
+    }
+    own_summary(node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs on `n1` of four nodes.
+    fn divide(up: &[u64], named: &[&str]) -> Result<OtherNodes, Problem> {
+        let others = (2..=4).map(|id| (NodeId(id), format!("n{id}").parse().unwrap())).collect();
+        let named: Vec<String> = named.iter().map(ToString::to_string).collect();
+        OtherNodes::divide(others, |id| up.contains(&id.0), &named)
+    }
+
+    #[test]
+    fn nodes_that_are_up_survive_and_all_others_are_named() {
+        let divided = divide(&[2], &["n4", "n3", "n4"]).unwrap();
+        assert_eq!((names(&divided.survivors), names(&divided.lost)), ("n2".to_owned(), "n3,n4".to_owned()));
+    }
+
+    #[test]
+    fn wrong_lists_of_lost_nodes_are_refused() {
+        let command = "steadfast quorum force --lost n3,n4";
+        for (up, named, message, next) in [
+            (&[2][..], &[][..], "name each that is lost", command),
+            (&[2], &["n3"], "name each that is lost", command),
+            (&[2], &["n1", "n3", "n4"], "`n1` is not another node", command),
+            (&[2], &["n3", "n4", "w1"], "`w1` is not another node", command),
+            (&[2], &["n2", "n3", "n4"], "n2 is not lost", "steadfast status"),
+            (&[2, 3, 4], &[], "no node is lost", "steadfast status"),
+        ] {
+            let refused = divide(up, named).unwrap_err();
+            assert!(refused.message.contains(message), "{named:?}: {refused:?}");
+            assert_eq!(refused.next.as_deref(), Some(next), "{named:?}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Four nodes in two failure domains, with a witness or a vote place, and `quorum force` with several survivors.
+
+use super::witness::{FILE, boot, online_on};
+use crate::e2e::cluster::{Node, eventually};
+use api::Phase;
+use lab::Traffic;
+
+fn wait_for_votes(node: Node<'_>, votes: u32) {
+    node.until(&format!("{votes} votes"), |status| {
+        status.quorum.has && status.quorum.votes == votes && status.quorum.present == votes
+    });
+}
+
+/// Waits until the group is online on one of `nodes`.
+fn online_in(nodes: [Node<'_>; 2]) {
+    nodes[0].until("the group is online in this domain", |status| {
+        let is_here = |owner: &str| nodes.iter().any(|node| node.name() == owner);
+        status
+            .groups
+            .iter()
+            .any(|group| group.state == "online" && group.owner.as_deref().is_some_and(is_here))
+    });
+}
+
+#[test]
+fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows() {
+    let cluster = formed!(4 of 5);
+    let [n1, n2, n3, n4, witness] = cluster.all();
+    witness.start_witness();
+    witness.join_with(n1, &n1.token("--witness")).ok();
+    wait_for_votes(n3, 5);
+    n1.apply(FILE).ok();
+    n1.ok("group move web --to n1");
+
+    // n4 misses a change that n3 has. It stays down until n3 has no quorum and cannot pass the change on.
+    let latest = format!("{FILE}# n4 lacks this\n");
+    n4.kill();
+    n3.apply(&latest).ok();
+    eventually("n3 has applied it", || n3.ok("export") == latest);
+    for lost in [n1, n2, witness] {
+        lost.host().kill().unwrap();
+    }
+    n3.until("all others are silent", |status| status.quorum.present == 1);
+    n4.start();
+    for node in [n3, n4] {
+        node.until("two of five", |status| status.quorum.present == 2 && !status.quorum.has);
+    }
+    let force = "quorum force --lost n1,n2 --will-be-wiped n1,n2";
+    n3.run("quorum force --lost n1,n2").refused(&["--will-be-wiped n1,n2"]);
+    n3.run("quorum force --lost n1,n2,n4").refused(&["n4 is not lost"]);
+    eventually("n4 compares the logs", || {
+        n4.run(force).exited(1).stderr.contains("run the same command on n3")
+    });
+    assert!(n3.run(force).exited(0).stderr.contains("goes on with n3, n4"));
+    cluster.settled(&[n3, n4]);
+    assert_eq!(n4.ok("export"), latest);
+    online_in([n3, n4]);
+    n4.run(force).refused(&["there is nothing to force"]);
+    boot(n1);
+    n1.until("it was evicted", |status| status.standing.phase == Phase::Evicted);
+}
+
+#[test]
+fn with_a_witness_either_half_goes_on_when_the_other_is_lost() {
+    let cluster = formed!(4 of 5);
+    let [n1, n2, n3, n4, witness] = cluster.all();
+    witness.start_witness();
+    assert!(witness.join_with(n1, &n1.token("--witness")).exited(0).stderr.contains("votes"));
+    n1.apply(FILE).ok();
+    for (lost, rest) in [([n1, n2], [n3, n4]), ([n3, n4], [n1, n2])] {
+        cluster.settled(&[n1, n2, n3, n4]);
+        wait_for_votes(rest[0], 5);
+        let command = format!("group move web --to {}", lost[0].name());
+        eventually("the group can be moved", || rest[0].run(&command).code == Some(0));
+        for node in lost {
+            node.host().kill().unwrap();
+        }
+        online_in(rest);
+        lost.into_iter().for_each(boot);
+    }
+}
+
+#[test]
+fn with_a_vote_place_one_half_goes_on_when_the_other_is_lost_or_cut_off() {
+    let cluster = formed!(4);
+    let [n1, n2, n3, n4] = cluster.all();
+    n1.ok("quorum set dir:/srv/shared");
+    n1.apply(FILE).ok();
+    n1.ok("group move web --to n1");
+    for node in [n3, n4] {
+        wait_for_votes(node, 5);
+    }
+    for lost in [n1, n2] {
+        lost.host().kill().unwrap();
+    }
+    online_in([n3, n4]);
+    wait_for_votes(n3, 3);
+
+    [n1, n2].into_iter().for_each(boot);
+    wait_for_votes(n1, 5);
+    n1.ok("group move web --to n1");
+    online_on(n1, n1);
+    let is_leader_in_first_half = ["n1", "n2"].contains(&cluster.settled(&[n1, n2, n3, n4]).name());
+    for (one, other) in [(n1, n3), (n1, n4), (n2, n3), (n2, n4)] {
+        cluster.lab().cut(Traffic::between(one.host(), other.host())).unwrap();
+    }
+    let (leading, cut_off) =
+        if is_leader_in_first_half { ([n1, n2], [n3, n4]) } else { ([n3, n4], [n1, n2]) };
+    wait_for_votes(leading[0], 3);
+    online_in(leading);
+    for node in cut_off {
+        node.until("no quorum", |status| !status.quorum.has);
+    }
+}

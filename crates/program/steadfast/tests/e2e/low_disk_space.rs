@@ -1,0 +1,86 @@
+//! Two nodes, of which one runs out of disk space: the other one gets the vote in time, and goes on.
+
+use super::witness::{FILE, online_on, pair};
+use crate::e2e::cluster::{Node, eventually};
+use api::Phase;
+use events::{DiskNearlyFull, LeadershipTransferred, QuorumLost};
+use lab::SmallDisk;
+
+const DISK_BYTES: u64 = 96 << 20;
+
+/// Leaves less than the 64 MiB of the warning.
+const BALLAST_BYTES: usize = 50 << 20;
+
+fn small_disk(node: Node<'_>) -> SmallDisk<'_> {
+    node.host().small_disk("/steadfast/data", DISK_BYTES).unwrap()
+}
+
+fn use_up_space(node: Node<'_>) {
+    node.write_file(&node.data("ballast"), vec![0; BALLAST_BYTES]);
+    node.tells(DiskNearlyFull::ENTRY);
+}
+
+fn wait_for_only_vote(node: Node<'_>) {
+    node.until("it has the only vote", |status| {
+        status.quorum.has && status.quorum.votes == 1 && status.leader.as_deref() == Some(node.name())
+    });
+}
+
+/// Fills the disk of `full`, and writes on `healthy` until the database of `full` stops. Every write must succeed.
+fn fill_until_stopped(disk: &SmallDisk<'_>, full: Node<'_>, healthy: Node<'_>) {
+    disk.fill().unwrap();
+    let mut number = 0;
+    eventually("the full disk to stop the database", || {
+        number += 1;
+        healthy.apply(&format!("{FILE}# {number} {}\n", "x".repeat(50_000))).ok();
+        full.status().standing.phase == Phase::DatabaseUnusable
+    });
+    healthy.apply(FILE).ok();
+    assert_eq!(healthy.events_with_id(QuorumLost::ENTRY.id), []);
+}
+
+fn generation(node: Node<'_>) -> u64 {
+    node.status().groups[0].generation
+}
+
+#[test]
+fn the_only_vote_is_handed_over_at_the_warning_and_the_other_node_outlives_the_full_disk() {
+    let cluster = hosts!(2);
+    let [n1, n2] = cluster.all();
+    let disks = [n1, n2].map(small_disk);
+    cluster.form([1, 2]);
+    n1.apply(FILE).ok();
+    n1.ok("group move web --to n1");
+    let before = generation(n1);
+
+    use_up_space(n1);
+    wait_for_only_vote(n2);
+    use_up_space(n2);
+    online_on(n2, n1);
+    assert_eq!(generation(n2), before, "the hand-over moved the group");
+
+    fill_until_stopped(&disks[0], n1, n2);
+    online_on(n2, n2);
+    assert_eq!(n2.events_with_id(LeadershipTransferred::ENTRY.id), [], "the vote was handed back");
+    disks[0].free().unwrap();
+    cluster.settled(&[n1, n2]);
+    assert_eq!(n1.ok("export"), FILE);
+}
+
+#[test]
+fn while_the_witness_is_down_the_node_with_the_nearly_full_disk_gives_up_its_vote() {
+    let cluster = hosts!(3);
+    let disk = small_disk(cluster.node(1));
+    cluster.form([1, 2]);
+    let [n1, n2, n3] = pair(&cluster);
+    n1.apply(FILE).ok();
+    n1.ok("group move web --to n2");
+    let before = generation(n1);
+    n3.host().kill().unwrap();
+
+    use_up_space(n1);
+    wait_for_only_vote(n2);
+    fill_until_stopped(&disk, n1, n2);
+    online_on(n2, n2);
+    assert_eq!(generation(n2), before, "the group was interrupted");
+}

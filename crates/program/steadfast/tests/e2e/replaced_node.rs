@@ -1,0 +1,63 @@
+//! A lost node whose group waits for confirmation is evicted, and a new node joins under its name.
+
+use crate::e2e::failover::{is_online_on, online_on};
+use events::{NodeConfirmedDown, TakeoverNotSafe};
+
+/// Nothing protects `db`, so it is not taken over automatically.
+const FILE: &str = r#"
+[cluster]
+name = "shop"
+
+[[group]]
+name = "db"
+preferred_owners = ["n3"]
+[[group.resource]]
+name = "app"
+type = "process"
+command = ["/bin/sleep", "1000"]
+exclusive = "process"
+
+[[group]]
+name = "batch"
+[[group.resource]]
+name = "job"
+type = "dummy"
+"#;
+
+#[test]
+fn confirm_down_frees_the_groups_of_the_former_member_and_not_those_of_the_new_one() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    n1.apply(FILE).ok();
+    is_online_on(n1, "db", "n3");
+    let wait_for_alarm = |name: &str| {
+        n1.until(&format!("db waits for {name}"), |status| {
+            status.alarms.iter().any(|alarm| alarm.event == TakeoverNotSafe::ENTRY.id && alarm.node == name)
+        });
+    };
+    n3.host().kill().unwrap();
+    wait_for_alarm("n3");
+    n1.ok("node evict n3");
+    wait_for_alarm("n3");
+
+    n3.host().start().unwrap();
+    n3.within(|| std::fs::remove_dir_all(n3.data("")).unwrap());
+    n3.start();
+    n3.join(n1);
+    cluster.settled(&[n1, n2, n3]);
+    wait_for_alarm("n3-former-3");
+    n1.ok("group move batch --to n3");
+    let generation = || n1.status().groups.iter().find(|group| group.name == "batch").unwrap().generation;
+    let before = generation();
+    assert_eq!(online_on(n1, "db"), None);
+    assert!(n1.ok("explain db").contains("n3-former-3"));
+    assert!(n1.ok("preview confirm-down n3-former-3").contains("db"));
+
+    let said = n2.run("node confirm-down n3").exited(0).stderr;
+    assert!(said.contains("n3-former-3") && said.contains("free now: db"), "{said}");
+    is_online_on(n1, "db", "n3");
+    assert_eq!(n2.tells(NodeConfirmedDown::ENTRY).fields["groups"], "db");
+    assert_eq!((online_on(n1, "batch").as_deref(), generation()), (Some("n3"), before));
+    n2.run("node confirm-down n3").refused(&["it is heard from"]);
+    n2.ok("node confirm-down n3-former-3");
+}
