@@ -33,6 +33,9 @@ const RETIRE: Duration = Duration::from_secs(5);
 /// For so long the request for its log is retried: just after its start, a node has not greeted it yet.
 const WITNESS_RETRY_PERIOD: Duration = Duration::from_secs(5);
 
+/// How long a witness whose heartbeats do not arrive may take to send its log.
+const SILENT_WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// How long the forced node may take until it leads.
 const LEADS: Duration = Duration::from_secs(30);
 
@@ -165,7 +168,10 @@ async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
     }
     let deadline = tokio::time::Instant::now() + WITNESS_RETRY_PERIOD;
     while tokio::time::Instant::now() < deadline {
-        match engine.witness_log(*id).await {
+        // A connection to a machine that is off would hold the request for as long as a large log may take.
+        let limit = if node.is_up(*id) { Duration::MAX } else { SILENT_WITNESS_TIMEOUT };
+        let log = tokio::time::timeout(limit, engine.witness_log(*id)).await;
+        match log.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
             Ok(log) => {
                 let retired = node.call_json::<()>(*id, paths::RETIRE, &(), RETIRE).await;
                 return (log, retired.is_ok());
