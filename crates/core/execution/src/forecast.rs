@@ -4,20 +4,23 @@
 //! asks the planner, so it predicts what the leader would decide. `status`, `apply`, `explain`, the console, the metrics and
 //! the alarms show its result; `check` and `plan --if` run the same hypotheses on a view from [`add_takeover_terms`].
 //!
+//! * `conditions`: the voters, broken links and unusable devices.
 //! * `terms`: how long a successor waits for a lost node.
 //! * `design`: the same cluster without faults, to tell lost protection from protection that never existed.
 //! * `health`: whether a group runs as configured.
 //! * [`alarms`]: when these findings become alarms.
 
 pub mod alarms;
+mod conditions;
 mod design;
 mod health;
 mod losses;
 mod terms;
 
+pub use conditions::{VoterFindings, failover_conditions};
 pub use health::Health;
 pub use losses::{LossOutcome, NodeLoss};
-pub use terms::{BoundOf, TakeoverTerms, add_takeover_terms};
+pub use terms::{TakeoverTerms, add_takeover_terms};
 
 use design::Design;
 use model::GroupName;
@@ -67,8 +70,6 @@ pub struct Inputs<'a> {
     pub state: &'a ClusterState,
     /// The leader's view, with its failover conditions.
     pub view: &'a View,
-    /// Computes the takeover bound of an ownership.
-    pub bound_of: BoundOf,
     /// The groups that have been protected under the current configuration.
     pub were_protected: &'a BTreeSet<GroupName>,
 }
@@ -76,11 +77,11 @@ pub struct Inputs<'a> {
 /// Forecasts the loss of each node. Costs one plan for each node, and as many again if a group is not protected.
 #[must_use]
 pub fn forecast(inputs: Inputs<'_>) -> Forecast {
-    let Inputs { state, view, bound_of, were_protected } = inputs;
+    let Inputs { state, view, were_protected } = inputs;
     let mut baseline = Baseline::new(&state.spec, view);
-    let terms = terms::add_terms(state, &mut baseline.view, bound_of, Owners::Current);
+    let terms = terms::add_terms(state, &mut baseline.view, Owners::Current);
     let mut losses = losses::node_losses(state, &baseline, &terms);
-    let design = Design::new(state, view, bound_of);
+    let design = Design::new(state, view);
     let of_group = |group: &GroupSpec| {
         let health = health::health(group, view, &baseline, &design);
         let losses = losses.remove(&group.name).unwrap_or_default();
@@ -95,7 +96,7 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
             _ => ProtectionState::ByDesign,
         };
         let losses = if protection == ProtectionState::Inactive { Vec::new() } else { losses };
-        let terms = terms::of_owner(state, group, view, &terms, bound_of);
+        let terms = terms::of_owner(state, group, view, &terms);
         (group.name.clone(), GroupForecast { health, protection, losses, terms })
     };
     state.spec.groups.iter().map(of_group).collect()
@@ -103,12 +104,7 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
 
 /// The forecast for a new configuration, once its groups run. `view` is the leader's view before the change.
 #[must_use]
-pub fn forecast_after_apply(
-    state: &ClusterState,
-    mut view: View,
-    spec: &ClusterSpec,
-    bound_of: BoundOf,
-) -> Forecast {
+pub fn forecast_after_apply(state: &ClusterState, mut view: View, spec: &ClusterSpec) -> Forecast {
     let mut next = ClusterState { spec: Arc::new(spec.clone()), longest_profile: None, ..state.clone() };
     let resources =
         |spec: &'_ ClusterSpec, name: &GroupName| spec.group(name).map(|group| group.resources.clone());
@@ -120,7 +116,7 @@ pub fn forecast_after_apply(
         }
     }
     let view = fully_settled(spec, view);
-    forecast(Inputs { state: &next, view: &view, bound_of, were_protected: &BTreeSet::new() })
+    forecast(Inputs { state: &next, view: &view, were_protected: &BTreeSet::new() })
 }
 
 #[cfg(test)]

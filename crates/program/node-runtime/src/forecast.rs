@@ -8,14 +8,13 @@
 pub mod probe;
 pub mod to_api;
 
-use crate::leading::lease;
 use crate::node::Node;
 use crate::planning::{self, view};
 use api::Alarm;
 use execution::forecast::alarms::{Condition, GroupAlarms, ProtectionHistory, Transition};
-use execution::forecast::{self, Forecast, Inputs};
+use execution::forecast::{self, Forecast, Inputs, VoterFindings};
 use model::desired::ClusterSpec;
-use model::stored::{ClusterState, CopyRecord};
+use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId, Revision};
 use node_data::{clock, spec_without_live_migration};
 use planner::View;
@@ -51,7 +50,8 @@ struct Shared {
     latest: Option<Arc<Computed>>,
     alarms: GroupAlarms,
     history: ProtectionHistory,
-    probes: probe::Results,
+    /// The other voters' latest responses.
+    findings: BTreeMap<NodeId, VoterFindings>,
 }
 
 struct Computed {
@@ -68,11 +68,6 @@ impl Forecaster {
     }
 }
 
-/// The bound that the leader waits for: while the profile changes, that of the longer one.
-fn bound_of(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> ::lease::Bound {
-    lease::bound(state, state.longest_profile.unwrap_or(state.spec.profile), group, owner, copy)
-}
-
 /// The database as the planner of a daemon sees it.
 fn planned_state(state: Arc<ClusterState>) -> Arc<ClusterState> {
     match spec_without_live_migration(&state.spec) {
@@ -86,21 +81,25 @@ fn inputs(node: &Node) -> (Arc<ClusterState>, View) {
     let (reports, _) = node.leading.reports();
     let state = planned_state(node.state());
     let mut view = view::view(node, &state, &reports);
-    view.conditions = probe::conditions(node, &state);
+    let mut findings = node.forecaster.shared().findings.clone();
+    findings.extend(node.id().map(|id| (id, probe::own_findings(node))));
+    let link_faults = node.leading.reachability().link_faults();
+    view.conditions =
+        forecast::failover_conditions(&state, &view::observations(node, &state), &link_faults, &findings);
     (state, view)
 }
 
 /// The database, and a view on which hypotheses give the same results as the forecast.
 pub fn inputs_for_hypotheses(node: &Node) -> (Arc<ClusterState>, View) {
     let (state, mut view) = inputs(node);
-    forecast::add_takeover_terms(&state, &mut view, bound_of);
+    forecast::add_takeover_terms(&state, &mut view);
     (state, view)
 }
 
 /// The forecast for a new configuration. `view` is the leader's.
 #[must_use]
 pub fn after_apply(state: &ClusterState, view: View, spec: &ClusterSpec) -> Forecast {
-    forecast::forecast_after_apply(state, view, &spec_without_live_migration(spec), bound_of)
+    forecast::forecast_after_apply(state, view, &spec_without_live_migration(spec))
 }
 
 /// The forecast, if this node leads. Call it below real-time priority.
@@ -131,8 +130,7 @@ fn refresh(node: &Node) -> Arc<Computed> {
         }
         view.now = now;
     }
-    let forecast =
-        forecast::forecast(Inputs { state: &state, view: &view, bound_of, were_protected: &were_protected });
+    let forecast = forecast::forecast(Inputs { state: &state, view: &view, were_protected: &were_protected });
     let cost = thread_cpu_time().saturating_sub(cpu_before);
     let computed =
         Arc::new(Computed { forecast: Arc::new(forecast), revision: state.revision, view, at, cost });

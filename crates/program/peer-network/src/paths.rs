@@ -12,8 +12,7 @@ pub const ORDERS: &str = "/peer/v1/orders";
 pub const LINKS: &str = "/peer/v1/links";
 /// The groups as the asked node knows them, and which of them wait for a person.
 pub const GROUPS: &str = "/peer/v1/groups";
-/// The leader's probe of failover conditions: `forecast::probe::ProbeRequest`, answered with a `ProbeResponse`. Releases
-/// before protocol 3 refuse it, which the leader ignores.
+/// The leader's probe of a voter: `ProtectionHistory`, answered with `VoterFindings` (`execution::forecast`). Since protocol 3.
 pub const FAILOVER_PROBE: &str = "/peer/v1/failover-probe";
 /// Something to do with a resource that runs on the asked node.
 pub const RESOURCE: &str = "/peer/v1/resource";

@@ -2,7 +2,7 @@
 //! and no drained node. What it cannot do either is no reason for an alarm.
 
 use super::losses::node_losses;
-use super::terms::{BoundOf, Owners, add_terms};
+use super::terms::{Owners, add_terms};
 use model::GroupName;
 use model::desired::ClusterSpec;
 use model::stored::ClusterState;
@@ -18,19 +18,18 @@ use std::net::{IpAddr, Ipv4Addr};
 pub(super) struct Design<'a> {
     state: &'a ClusterState,
     live: &'a View,
-    bound_of: BoundOf,
     spec: Cow<'a, ClusterSpec>,
     view: OnceCell<View>,
     fatal_losses: OnceCell<BTreeMap<GroupName, usize>>,
 }
 
 impl<'a> Design<'a> {
-    pub(super) fn new(state: &'a ClusterState, live: &'a View, bound_of: BoundOf) -> Self {
+    pub(super) fn new(state: &'a ClusterState, live: &'a View) -> Self {
         let spec = match state.spec.maintenance {
             true => Cow::Owned(ClusterSpec { maintenance: false, ..(*state.spec).clone() }),
             false => Cow::Borrowed(&*state.spec),
         };
-        Self { state, live, bound_of, spec, view: OnceCell::new(), fatal_losses: OnceCell::new() }
+        Self { state, live, spec, view: OnceCell::new(), fatal_losses: OnceCell::new() }
     }
 
     pub(super) fn spec(&self) -> &ClusterSpec {
@@ -46,7 +45,7 @@ impl<'a> Design<'a> {
     pub(super) fn fatal_losses(&self, group: &GroupName) -> usize {
         let all = self.fatal_losses.get_or_init(|| {
             let mut baseline = Baseline::new(&self.spec, self.view());
-            let terms = add_terms(self.state, &mut baseline.view, self.bound_of, Owners::Restarted);
+            let terms = add_terms(self.state, &mut baseline.view, Owners::Restarted);
             let losses = node_losses(self.state, &baseline, &terms).into_iter();
             losses
                 .map(|(group, losses)| (group, losses.iter().filter(|loss| loss.is_fatal).count()))

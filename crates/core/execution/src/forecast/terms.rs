@@ -1,6 +1,6 @@
 //! Takeover terms: how long a successor waits after the loss of a group's node, and why.
 
-use crate::{overview, protection};
+use crate::{overview, protection, takeover_wait};
 use lease::bound::{Lack, Remedy};
 use lease::{Bound, Wait};
 use model::desired::{GroupSpec, ResourceSpec};
@@ -9,8 +9,10 @@ use model::{Generation, GroupName, NodeId, NodeName, Timestamp};
 use planner::{FailoverConditions, View};
 use std::collections::BTreeMap;
 
-/// Computes the bound that the leader would wait for if the node with this ownership were lost.
-pub type BoundOf = fn(&ClusterState, &GroupName, NodeId, &CopyRecord) -> Bound;
+/// The bound that the leader would wait for: during a change of profile, that of the longer one.
+fn bound_of(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
+    takeover_wait::bound(state, state.longest_profile.unwrap_or(state.spec.profile), group, owner, copy)
+}
 
 /// The terms for each group, by the node that is lost.
 pub(super) type Terms = BTreeMap<GroupName, BTreeMap<NodeName, TakeoverTerms>>;
@@ -83,12 +85,12 @@ pub(super) enum Owners {
 }
 
 /// Adds the takeover terms of all groups and nodes to a view, so that hypotheses on it match the forecast.
-pub fn add_takeover_terms(state: &ClusterState, view: &mut View, bound_of: BoundOf) {
-    add_terms(state, view, bound_of, Owners::All);
+pub fn add_takeover_terms(state: &ClusterState, view: &mut View) {
+    add_terms(state, view, Owners::All);
 }
 
 /// Adds takeover terms to a view, and returns them.
-pub(super) fn add_terms(state: &ClusterState, view: &mut View, bound_of: BoundOf, owners: Owners) -> Terms {
+pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -> Terms {
     let mut all = Terms::new();
     view.conditions.takeover_waits_ms.clear();
     for group in &state.spec.groups {
@@ -163,7 +165,6 @@ pub(super) fn of_owner(
     group: &GroupSpec,
     view: &View,
     planned: &Terms,
-    bound_of: BoundOf,
 ) -> Option<TakeoverTerms> {
     let owner = &view.groups.get(&group.name)?.copies.iter().find(|copy| copy.owned)?.node;
     if group.policy.clones.is_some() || !has_other_owner(state, group, owner) {

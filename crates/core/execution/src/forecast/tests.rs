@@ -3,28 +3,14 @@
 mod alarms;
 
 use super::*;
-use crate::protection;
-use lease::{Bound, Settings};
-use model::desired::StallPolicy;
 use model::stored::{
     CopyRecord, CopyStage, GateKind, NeedRecord, NodeRecord, PROTOCOL, StorageReach, WatchdogRecord,
 };
 use model::{Generation, NodeId, NodeName, Timestamp};
 use planner::{CopyView, Failure, GroupView, NodeView, Now, Standing, State};
 use serde_json::{Value, json};
-use std::time::Duration;
 
 const NOW_MS: u64 = 100_000_000;
-
-fn bound_of(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
-    let ms = Duration::from_millis;
-    let settings =
-        Settings::new(protection::figures(ms(100), ms(300), ms(1_400), ms(50), StallPolicy::Strict, None));
-    let resources = &state.spec.group(group).unwrap().resources;
-    protection::bound(&settings.unwrap(), state, owner, group, copy, |name| {
-        resources.iter().find(|it| it.name == *name)
-    })
-}
 
 fn name(text: &str) -> NodeName {
     text.parse().unwrap()
@@ -89,12 +75,7 @@ impl Cluster {
     }
 
     fn forecast(&self) -> Forecast {
-        forecast(Inputs {
-            state: &self.state,
-            view: &self.view,
-            bound_of,
-            were_protected: &self.were_protected,
-        })
+        forecast(Inputs { state: &self.state, view: &self.view, were_protected: &self.were_protected })
     }
 
     fn of(&self, group: &str) -> GroupForecast {
@@ -331,7 +312,7 @@ fn the_forecast_of_apply_is_that_of_the_new_configuration() {
     let mut database = clone_with_primary();
     database["name"] = json!("db");
     let spec = serde_json::from_value(json!({"groups": [address(), database]})).unwrap();
-    let after = forecast_after_apply(&cluster.state, cluster.view, &spec, bound_of);
+    let after = forecast_after_apply(&cluster.state, cluster.view, &spec);
     assert!(
         after.len() == 2 && after.values().all(|it| it.protection == ProtectionState::Protected),
         "{after:#?}"

@@ -48,7 +48,9 @@ impl Reported {
 pub fn not_safe(node: &Node, state: &ClusterState) -> Vec<(GroupName, NodeId, String)> {
     let copies =
         state.groups.iter().flat_map(|(group, record)| record.copies.keys().map(move |id| (group, *id)));
-    let lost = copies.filter(|(_, id)| !node.is_up(*id) && !node.leading.fences.will_fence(state, *id));
+    let observed = crate::planning::view::observations(node, state);
+    let lost =
+        copies.filter(|(_, id)| !observed.is_available(*id) && !node.leading.fences.will_fence(state, *id));
     lost.filter_map(|(group, id)| match node.leading.leases.takeover(node, state, group, id) {
         Takeover::Never(why) => Some((group.clone(), id, why)),
         Takeover::Now | Takeover::At(_) => None,

@@ -13,7 +13,7 @@
 //! In a quarter of the worlds the gates are of nftables (`timeouts`). In an eighth, the file sets no option, and nodes
 //! report gates, watchdogs and shared storage that differ (`equipment`). `writers` judges which nodes write to that
 //! storage, and `losses` how long a group is away after the loss of its node. `link_faults` checks liveness and alarms
-//! under lasting faults of one direction or one protocol.
+//! under lasting faults of one direction or one protocol. `forecast` compares the forecast with what then happens.
 //!
 //! `cases` runs thousands of seeds. `broken` puts known bugs back in, one at a time, and asks how many seeds
 //! the oracle needs to see each.
@@ -27,6 +27,7 @@ mod clock;
 mod database;
 mod equipment;
 mod faults;
+mod forecast;
 mod leading;
 mod link_faults;
 mod losses;

@@ -6,13 +6,15 @@ use crate::http::problem::Answer;
 use api::{Problem, ProblemKind};
 use axum::Json;
 use axum::extract::State;
+use execution::forecast::VoterFindings;
+use execution::forecast::alarms::ProtectionHistory;
 use execution::leader::reachability::BrokenLinks;
 use execution::member::ORDER_REVISION_TIMEOUT;
 use execution::{Order, Report, Sequel};
 use model::stored::{LeaseGrant, LeaseRequest};
 use model::{Incarnation, Revision};
 use node_runtime::Node;
-use node_runtime::forecast::probe::{self, ProbeRequest, ProbeResponse};
+use node_runtime::forecast::probe;
 use node_runtime::running::notes::{self, OwnNotes};
 use node_runtime::running::notify::{self, Happens};
 use node_runtime::status::groups::ClusterGroups;
@@ -54,10 +56,10 @@ pub(super) async fn groups(State(node): State<Arc<Node>>, _: Peer) -> Json<Clust
 pub(super) async fn failover_probe(
     State(node): State<Arc<Node>>,
     peer: Peer,
-    Body(request): Body<ProbeRequest>,
-) -> Answer<ProbeResponse> {
+    Body(history): Body<ProtectionHistory>,
+) -> Answer<VoterFindings> {
     leader_only(&node, &peer)?;
-    Ok(Json(probe::respond(&node, request).await))
+    Ok(Json(probe::respond(&node, history)))
 }
 
 /// The leader wants something done here. Which leader it is does not matter: what is ordered names the

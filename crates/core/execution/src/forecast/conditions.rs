@@ -1,0 +1,51 @@
+//! Derives the conditions that a failover would meet from what the leader has observed and the voters have reported.
+
+use crate::leader::reachability::LinkFault;
+use crate::leader::view::Observations;
+use model::NodeId;
+use model::stored::ClusterState;
+use planner::FailoverConditions;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a voter would lack if it had to lead a failover. Sent between versions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VoterFindings {
+    /// It could not get the vote of a tiebreaker that runs no program: a directory, an object, a disk or fence devices.
+    pub lacks_vote_place: bool,
+    /// The nodes that have fence devices, and that it could not fence.
+    pub unusable_fences: BTreeSet<NodeId>,
+}
+
+/// The failover conditions, without the takeover waits. `link_faults` lists each broken link with the node that reports it.
+#[must_use]
+pub fn failover_conditions(
+    state: &ClusterState,
+    observed: &Observations,
+    link_faults: &[(NodeId, LinkFault)],
+    findings: &BTreeMap<NodeId, VoterFindings>,
+) -> FailoverConditions {
+    let name = |id: &NodeId| state.nodes.get(id).map(|member| member.name.clone());
+    let tiebreaker = state.witnesses.iter().find(|(id, _)| observed.voters.contains(id));
+    let mut conditions = FailoverConditions {
+        voters: observed.voters.iter().filter_map(name).collect(),
+        tiebreaker: tiebreaker.map(|(_, witness)| witness.name.clone()),
+        ..FailoverConditions::default()
+    };
+    for (id, fault) in link_faults {
+        let (from, to) = match fault {
+            LinkFault::NoHeartbeatsFrom(other) => (other, id),
+            LinkFault::NoAnswersFrom(other) => (id, other),
+        };
+        match name(from).zip(name(to)) {
+            Some(link) => drop(conditions.broken_links.insert(link)),
+            None => conditions.without_tiebreaker.extend(name(id)),
+        }
+    }
+    for (id, found) in findings.iter().filter(|(id, _)| observed.is_available(**id)) {
+        conditions.unusable_fences.extend(found.unusable_fences.iter().filter_map(name));
+        conditions.without_tiebreaker.extend(name(id).filter(|_| found.lacks_vote_place));
+    }
+    conditions
+}

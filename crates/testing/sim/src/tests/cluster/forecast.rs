@@ -1,0 +1,222 @@
+//! The forecast oracle: in a state that has been stable for 30 s, the forecast for the loss of a node matches what happens
+//! when that node is lost.
+//!
+//! The state is what a seed's random faults leave behind, or a quiet cluster, plus lasting faults and administrator actions.
+
+use crate::tests::cluster::broken::Broken;
+use crate::tests::cluster::machine::DISK_US;
+use crate::tests::cluster::net::Protocol;
+use crate::tests::cluster::world::{Kind, Shared, World, simulate};
+use crate::tests::seed_range::seeds;
+use execution::forecast::{self, Forecast, GroupForecast, Inputs, LossOutcome, ProtectionState};
+use futures::channel::mpsc::UnboundedReceiver;
+use model::NodeName;
+use model::stored::{Command, GroupChange, NodeIntent};
+use planner::FailoverConditions;
+use std::collections::{BTreeMap, BTreeSet};
+
+const SEEDS: u64 = 96;
+
+const SECOND_US: u64 = 1_000_000;
+
+/// The time for takeovers and alarms after the last change, before the stable period begins.
+const SETTLING_US: u64 = 10 * SECOND_US;
+
+const STABLE_US: u64 = 30 * SECOND_US;
+
+/// An election, if the lost node led, the start of two resources, and messages.
+const ELECTION_AND_START_US: u64 = 2_500_000;
+
+/// Longer than any takeover in these worlds.
+const OBSERVED_US: u64 = 10 * SECOND_US;
+
+const POLL_US: u64 = 50_000;
+
+/// Changes the conditions before the forecast is made, to show that the oracle notices a wrong one.
+type Distortion = fn(&mut FailoverConditions, &mut planner::View);
+
+fn name(node: usize) -> NodeName {
+    format!("n{}", node + 1).parse().unwrap()
+}
+
+impl World {
+    fn current_leader(&self) -> Option<usize> {
+        (0..self.daemons.len()).find(|node| {
+            self.daemons[*node].up
+                && self.leads(*node).is_some()
+                && self.with_inputs(*node, |it| it.observed.has_quorum)
+        })
+    }
+
+    /// A fault that is not repaired, or an administrator's action that is not taken back.
+    fn make_lasting_change(&mut self) {
+        let nodes = self.daemons.len();
+        let (node, other, leader) = (self.dice.one_of(nodes), self.dice.one_of(nodes), self.current_leader());
+        let group = self.spec.groups[self.dice.one_of(self.spec.groups.len())].name.clone();
+        let command = match self.dice.one_of(10) {
+            0 => return self.cut_power(node),
+            1 => return self.net.drop_packets(node, other),
+            2 => return self.net.block_inbound(Protocol::Requests, node),
+            3 => return self.net.block(Protocol::Heartbeats, node, other),
+            4 => return self.net.block(Protocol::Requests, node, other),
+            5 => Command::SetMaintenance { on: true },
+            6 => Command::SetGroup { group, change: GroupChange::Maintenance(true) },
+            7 => Command::SetNodeIntent { node: name(node), intent: NodeIntent::Draining },
+            8 => Command::SetNodeIntent { node: name(node), intent: NodeIntent::Paused },
+            _ => Command::SetGroup { group, change: GroupChange::Move(Some(name(node))) },
+        };
+        if let Some(leader) = leader {
+            self.write_of_somebody(leader, command);
+        }
+    }
+
+    /// The leader's forecast, and whether it knows of a broken link between followers.
+    fn forecast(&self, leader: usize, distort: Distortion) -> (Forecast, bool) {
+        let link_faults = self.daemons[leader].leading.reachability.link_faults();
+        let forecast = self.with_inputs(leader, |inputs| {
+            let mut view = inputs.view();
+            let mut conditions =
+                forecast::failover_conditions(inputs.state, inputs.observed, &link_faults, &BTreeMap::new());
+            distort(&mut conditions, &mut view);
+            view.conditions = conditions;
+            forecast::forecast(Inputs { state: inputs.state, view: &view, were_protected: &BTreeSet::new() })
+        });
+        (forecast, !link_faults.is_empty())
+    }
+
+    /// For each group, a node on which it works as seen from outside.
+    fn serving_nodes(&self) -> Vec<Option<usize>> {
+        let serving =
+            |group| (0..self.daemons.len()).find(|node| self.oracle.works(self.now_us, group, *node));
+        (0..self.oracle.groups()).map(serving).collect()
+    }
+}
+
+async fn run_for(world: &Shared, sooner: &mut UnboundedReceiver<()>, span_us: u64) {
+    let end_us = world.lock().now_us + span_us;
+    world.until(sooner, end_us).await;
+}
+
+/// Brings a world into a lasting state. Returns its leader, if that state has one and is stable.
+async fn stabilize(world: &Shared, sooner: &mut UnboundedReceiver<()>) -> Option<usize> {
+    let faults_end_us = world.lock().healed_us;
+    world.until(sooner, faults_end_us).await;
+    // Network faults stay. A disk that fails or a resource that cannot be stopped is no stable state.
+    for machine in &mut world.lock().machines {
+        machine.disk_us = DISK_US;
+        machine.disk.heal();
+        machine.monitor.units.iter_mut().for_each(|unit| unit.stubborn = false);
+    }
+    run_for(world, sooner, SETTLING_US).await;
+    let changes = 1 + world.lock().dice.one_of(2);
+    for _ in 0..changes {
+        world.lock().make_lasting_change();
+        run_for(world, sooner, SETTLING_US / 2).await;
+    }
+    run_for(world, sooner, SETTLING_US).await;
+    let fingerprint =
+        |world: &World| (world.oracle.touched, world.current_leader().map(|node| (node, world.leads(node))));
+    let before = fingerprint(&world.lock());
+    run_for(world, sooner, STABLE_US).await;
+    let world = world.lock();
+    world.current_leader().filter(|_| fingerprint(&world) == before)
+}
+
+/// Compares one group's forecast with where it worked at each poll after the loss. Returns the kind of outcome.
+fn compare(
+    forecast: &GroupForecast,
+    lost: usize,
+    before: Option<usize>,
+    timeline: &[Option<usize>],
+    has_broken_link: bool,
+) -> Result<&'static str, String> {
+    if forecast.protection == ProtectionState::Inactive {
+        return Ok("inactive");
+    }
+    let loss = forecast.losses.iter().find(|loss| loss.node == name(lost));
+    let (kind, is_right) = match loss {
+        _ if before.is_none() => ("running", false),
+        None => ("unaffected", timeline.iter().all(|node| *node == before)),
+        // A link that fails in one direction or for one protocol may still carry a quorum. The forecast assumes the worst.
+        Some(loss) if loss.outcome == LossOutcome::Down => {
+            ("down", has_broken_link || timeline.last() == Some(&None))
+        }
+        Some(loss) => {
+            let deadline = (loss.after_ms.unwrap_or(0) * 1_000 + ELECTION_AND_START_US) / POLL_US;
+            let expected = loss.successor.clone().or(before.map(name));
+            ("takeover", timeline[deadline as usize..].iter().all(|node| node.map(name) == expected))
+        }
+    };
+    let mut changes: Vec<_> =
+        timeline.iter().enumerate().map(|(poll, node)| (poll as u64 * POLL_US, *node)).collect();
+    changes.dedup_by_key(|(_, node)| *node);
+    if is_right {
+        Ok(kind)
+    } else {
+        Err(format!("{kind}: {loss:?}; node index {before:?}, then (us, index) {changes:?}"))
+    }
+}
+
+/// Runs a seed. Returns the result for each group; none if the state was not stable, or had no quorum.
+fn run(seed: u64, distort: Distortion) -> Vec<Result<&'static str, String>> {
+    simulate(seed, async move {
+        let kind = Kind { quiet: !seed.is_multiple_of(3), ..Kind::new(seed, Broken::Nothing) };
+        let (world, mut sooner) = World::begin(seed, kind, Broken::Nothing).await;
+        let leader = stabilize(&world, &mut sooner).await;
+        assert_eq!(world.lock().oracle.violations, Vec::<String>::new(), "seed {seed}");
+        let Some(leader) = leader else { return Vec::new() };
+        let ((forecast, has_broken_link), before, lost) = {
+            let mut world = world.lock();
+            let up: Vec<usize> = (0..kind.nodes).filter(|node| world.machines[*node].up).collect();
+            let lost = up[world.dice.one_of(up.len())];
+            let result = (world.forecast(leader, distort), world.serving_nodes(), lost);
+            world.cut_power(lost);
+            result
+        };
+        let mut timelines = vec![Vec::new(); before.len()];
+        for _ in 0..OBSERVED_US / POLL_US {
+            run_for(&world, &mut sooner, POLL_US).await;
+            timelines
+                .iter_mut()
+                .zip(world.lock().serving_nodes())
+                .for_each(|(timeline, node)| timeline.push(node));
+        }
+        let world = world.lock();
+        assert_eq!(world.oracle.violations, Vec::<String>::new(), "seed {seed}");
+        let result = |(index, group): (usize, &model::desired::GroupSpec)| {
+            let compared =
+                compare(forecast.get(&group.name)?, lost, before[index], &timelines[index], has_broken_link);
+            Some(
+                compared
+                    .map_err(|error| format!("seed {seed}, {} lost, {}: {error}", name(lost), group.name)),
+            )
+        };
+        world.spec.groups.iter().enumerate().filter_map(result).collect()
+    })
+}
+
+#[test]
+fn the_forecast_of_a_stable_cluster_is_what_happens_in_all_seeds() {
+    let (mut kinds, mut errors) = (BTreeMap::<_, usize>::new(), Vec::new());
+    for result in seeds(SEEDS).flat_map(|seed| run(seed, |_, _| {})) {
+        match result {
+            Ok(kind) => *kinds.entry(kind).or_default() += 1,
+            Err(error) => errors.push(error),
+        }
+    }
+    eprintln!("forecasts compared: {kinds:?}");
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
+    for kind in ["unaffected", "takeover", "down"] {
+        assert!(kinds.contains_key(kind), "no forecast of the kind `{kind}`: {kinds:?}");
+    }
+}
+
+#[test]
+fn a_forecast_that_ignores_maintenance_mode_or_a_broken_link_is_noticed() {
+    let ignore_maintenance: Distortion =
+        |_, view| view.groups.values_mut().for_each(|group| group.maintenance = false);
+    let ignore_links: Distortion = |conditions, _| conditions.broken_links.clear();
+    for distort in [ignore_maintenance, ignore_links] {
+        assert!((0..SEEDS).any(|seed| run(seed, distort).iter().any(Result::is_err)));
+    }
+}
