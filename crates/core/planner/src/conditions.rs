@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct FailoverConditions {
     /// The nodes that vote. If empty, every member is assumed to vote.
     pub voters: BTreeSet<NodeName>,
+    /// The voters that run their groups, but with which the leader has only partial contact. Their votes are not counted.
+    pub impaired: BTreeSet<NodeName>,
     /// The witness or other tiebreaker, if it is a voter now.
     pub tiebreaker: Option<NodeName>,
     /// The nodes that could not get the tiebreaker's vote.

@@ -133,13 +133,14 @@ fn is_there(node: &NodeView) -> bool {
     crate::placement::is_there(node.standing)
 }
 
-/// The nodes that keep quorum: a voter that reaches a majority of the votes, and all nodes that reach that voter. Empty if
-/// there is no such voter.
+/// The nodes that keep quorum: the best-connected voter that reaches a majority of the votes, and all nodes that reach it.
+/// Empty if there is no such voter.
 fn majority(view: &View) -> BTreeSet<NodeName> {
     let conditions = &view.conditions;
     let (voters, tiebreaker_votes) = electorate(view);
     let votes = voters.len() + usize::from(tiebreaker_votes);
     let available = || view.nodes.iter().filter(|node| is_there(node));
+    let can_vote = |name: &NodeName| voters.contains(name) && !conditions.impaired.contains(name);
     let followers_of = |leader: &NodeView| {
         let reaches = |node: &&NodeView| {
             let shares_network = node.networks.keys().any(|name| leader.networks.contains_key(name));
@@ -151,11 +152,18 @@ fn majority(view: &View) -> BTreeSet<NodeName> {
         let has_tiebreaker = tiebreaker_votes
             && leader.networks.keys().any(|name| view.witness.contains_key(name))
             && !conditions.without_tiebreaker.contains(&leader.name);
-        let present =
-            voters.iter().filter(|voter| followers.contains(**voter)).count() + usize::from(has_tiebreaker);
+        let reached = voters.iter().filter(|voter| followers.contains(**voter) && can_vote(voter));
+        let present = reached.count() + usize::from(has_tiebreaker);
         (present * 2 > votes).then_some(followers)
     };
-    available().filter(|node| voters.contains(&node.name)).find_map(followers_of).unwrap_or_default()
+    let (everybody, mut largest) = (available().count(), BTreeSet::new());
+    for followers in available().filter(|node| can_vote(&node.name)).filter_map(followers_of) {
+        largest = std::cmp::max_by_key(followers, largest, BTreeSet::len);
+        if largest.len() == everybody {
+            break;
+        }
+    }
+    largest
 }
 
 /// The nodes that vote, and whether a tiebreaker does. Where the voters are unknown, all members vote, and a tiebreaker

@@ -151,10 +151,12 @@ impl Scenario<'_> {
         let survives = |node: &NodeName| node != self.node;
         let link = conditions.broken_links.iter().find(|(from, to)| survives(from) && survives(to));
         let tiebreaker = conditions.without_tiebreaker.iter().find(|node| survives(node));
-        let cause = match (link, tiebreaker) {
-            (Some((from, to)), _) => format!(" ({from} cannot reach {to})"),
-            (None, Some(node)) => format!(" ({node} cannot get the tiebreaker's vote)"),
-            (None, None) => String::new(),
+        let impaired = conditions.impaired.iter().find(|node| survives(node));
+        let cause = match (link, tiebreaker, impaired) {
+            (Some((from, to)), ..) => format!(" ({from} cannot reach {to})"),
+            (_, Some(node), _) => format!(" ({node} cannot get the tiebreaker's vote)"),
+            (.., Some(node)) => format!(" ({node} is partly unreachable)"),
+            _ => String::new(),
         };
         let needs_witness = self.state.nodes.len() == 2 && self.state.witnesses.is_empty();
         NodeLoss {

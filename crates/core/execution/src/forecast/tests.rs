@@ -172,6 +172,9 @@ fn survivors_that_cannot_reach_each_other_or_the_tiebreaker_have_no_quorum() {
     let mut cluster = Cluster::new(3, &[address()]);
     cluster.view.conditions.broken_links.insert((name("n3"), name("n2")));
     cluster.expect(ProtectionState::Unprotected, "loses quorum (n3 cannot reach n2)");
+    cluster.view.conditions.broken_links.clear();
+    cluster.view.conditions.impaired.insert(name("n3"));
+    cluster.expect(ProtectionState::Unprotected, "loses quorum (n3 is partly unreachable)");
     let mut pair = Cluster::new(2, &[address()]).with_witness();
     pair.view.conditions.without_tiebreaker.insert(name("n2"));
     pair.expect(ProtectionState::Unprotected, "loses quorum (n2 cannot get the tiebreaker's vote)");

@@ -60,7 +60,7 @@ impl Observations {
         }
     }
 
-    pub(super) fn impaired_nodes(&self) -> Vec<NodeId> {
+    pub(crate) fn impaired_nodes(&self) -> Vec<NodeId> {
         self.reach
             .iter()
             .filter(|(_, reach)| matches!(reach, Reach::Impaired(_)))

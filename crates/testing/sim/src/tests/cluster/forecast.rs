@@ -6,9 +6,11 @@
 use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::machine::DISK_US;
 use crate::tests::cluster::net::Protocol;
+use crate::tests::cluster::specification::id;
 use crate::tests::cluster::world::{Kind, Shared, World, simulate};
 use crate::tests::seed_range::seeds;
 use execution::forecast::{self, Forecast, GroupForecast, Inputs, LossOutcome, ProtectionState};
+use execution::leader::view::Inputs as LeaderInputs;
 use futures::channel::mpsc::UnboundedReceiver;
 use model::NodeName;
 use model::stored::{Command, GroupChange, NodeIntent};
@@ -70,7 +72,7 @@ impl World {
         }
     }
 
-    /// The leader's forecast, and whether it knows of a broken link between followers.
+    /// The leader's forecast, and whether it knows of a broken link.
     fn forecast(&self, leader: usize, distort: Distortion) -> (Forecast, bool) {
         let link_faults = self.daemons[leader].leading.reachability.link_faults();
         let forecast = self.with_inputs(leader, |inputs| {
@@ -81,7 +83,13 @@ impl World {
             view.conditions = conditions;
             forecast::forecast(Inputs { state: inputs.state, view: &view, were_protected: &BTreeSet::new() })
         });
-        (forecast, !link_faults.is_empty())
+        let is_cut_off = |node: usize| {
+            let is_reachable = |inputs: &LeaderInputs<'_>| {
+                inputs.observed.is_available(id(node)) && !inputs.observed.reach.contains_key(&id(node))
+            };
+            self.machines[node].up && !self.with_inputs(leader, is_reachable)
+        };
+        (forecast, !link_faults.is_empty() || (0..self.daemons.len()).any(is_cut_off))
     }
 
     /// For each group, a node on which it works as seen from outside.
@@ -137,9 +145,11 @@ fn compare(
     let (kind, is_right) = match loss {
         _ if before.is_none() => ("running", false),
         None => ("unaffected", timeline.iter().all(|node| *node == before)),
-        // A link that fails in one direction or for one protocol may still carry a quorum. The forecast assumes the worst.
+        // A link that fails in one direction or for one protocol may still carry a quorum, and a node that the leader
+        // cannot reach may reach the others. The leader cannot know either, so its forecast assumes the worst.
         Some(loss) if loss.outcome == LossOutcome::Down => {
-            ("down", has_broken_link || timeline.last() == Some(&None))
+            let is_uncertain = has_broken_link && loss.reason.contains("loses quorum");
+            ("down", is_uncertain || timeline.last() == Some(&None))
         }
         Some(loss) => {
             let deadline = (loss.after_ms.unwrap_or(0) * 1_000 + ELECTION_AND_START_US) / POLL_US;
