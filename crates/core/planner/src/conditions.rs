@@ -17,6 +17,8 @@ pub struct FailoverConditions {
     pub impaired: BTreeSet<NodeName>,
     /// The witness or other tiebreaker, if it is a voter now.
     pub tiebreaker: Option<NodeName>,
+    /// Whether fence devices are the tiebreaker, so that a confirmation can stand in for a device that fails.
+    pub fences_vote: bool,
     /// The nodes that could not get the tiebreaker's vote.
     pub without_tiebreaker: BTreeSet<NodeName>,
     /// Pairs of running nodes of which the first cannot reach the second.

@@ -10,6 +10,7 @@ pub mod to_api;
 
 use crate::node::Node;
 use crate::planning::{self, view};
+use crate::third_vote::fence_vote::{self, Interruption};
 use api::Alarm;
 use execution::forecast::alarms::{Condition, GroupAlarms, ProtectionHistory, Transition};
 use execution::forecast::{self, Forecast, Inputs, VoterFindings};
@@ -17,7 +18,7 @@ use model::desired::ClusterSpec;
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId, Revision};
 use node_data::{clock, spec_without_live_migration};
-use planner::View;
+use planner::{FailoverConditions, View};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -86,7 +87,26 @@ fn inputs(node: &Node) -> (Arc<ClusterState>, View) {
     let link_faults = node.leading.reachability().link_faults();
     view.conditions =
         forecast::failover_conditions(&state, &view::observations(node, &state), &link_faults, &findings);
+    add_fence_vote(node, &state, &mut view.conditions);
     (state, view)
+}
+
+/// Where fence devices are the tiebreaker, the survivor has no quorum until it has fenced the lost node.
+fn add_fence_vote(node: &Node, state: &ClusterState, conditions: &mut FailoverConditions) {
+    for (id, lost) in &state.nodes {
+        let Some(interruption) = fence_vote::interruption(node, state, *id) else { continue };
+        conditions.fences_vote = true;
+        match interruption {
+            Interruption::UntilFenced { expected, at_most } => {
+                let gap_ms = u64::try_from(expected.unwrap_or(at_most).as_millis()).unwrap_or(u64::MAX);
+                conditions.quorum_gaps_ms.insert(lost.name.clone(), gap_ms);
+            }
+            Interruption::UntilConfirmed => {
+                let survivors = state.nodes.values().filter(|member| member.name != lost.name);
+                conditions.without_tiebreaker.extend(survivors.map(|member| member.name.clone()));
+            }
+        }
+    }
 }
 
 /// The database, and a view on which hypotheses give the same results as the forecast.

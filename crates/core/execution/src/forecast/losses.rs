@@ -87,12 +87,13 @@ impl Scenario<'_> {
     /// `terms` are those of the group on the lost node, if it is there.
     fn loss(&self, group: &GroupSpec, impact: Impact, terms: Option<&TakeoverTerms>) -> NodeLoss {
         // A group on another node is affected through one that was on the lost node, and may wait for the same fence.
-        let is_fenced = terms.map_or(self.is_fenced, |terms| terms.is_fenced);
+        let has_gap = self.view.conditions.quorum_gaps_ms.contains_key(self.node);
+        let is_fenced = !has_gap && terms.map_or(self.is_fenced, |terms| terms.is_fenced);
         let when = |after_ms: u64| match after_ms {
             _ if is_fenced => format!("once {} is fenced", self.node),
+            ms if has_gap => format!("once {} is fenced (estimated: {})", self.node, seconds(ms)),
             0 => "at once".to_owned(),
-            ms @ 1..10_000 => format!("after {}.{} s", ms / 1000, ms % 1000 / 100),
-            ms => format!("after {} s", ms.div_ceil(1000)),
+            ms => format!("after {}", seconds(ms)),
         };
         match impact {
             Impact::Continues => self.described(LossOutcome::Continues, "it continues on the other nodes"),
@@ -160,6 +161,9 @@ impl Scenario<'_> {
         };
         let needs_witness = self.state.nodes.len() == 2 && self.state.witnesses.is_empty();
         NodeLoss {
+            next_command: conditions
+                .fences_vote
+                .then(|| format!("steadfast node confirm-down {}", self.node)),
             remedy: needs_witness.then(|| "a witness (`steadfast token create --witness`)".to_owned()),
             ..self.described(LossOutcome::Down, &format!("it stays down: the cluster loses quorum{cause}"))
         }
@@ -176,5 +180,12 @@ impl Scenario<'_> {
             next_command: None,
             remedy: None,
         }
+    }
+}
+
+fn seconds(ms: u64) -> String {
+    match ms {
+        0..10_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
+        _ => format!("{} s", ms.div_ceil(1000)),
     }
 }

@@ -247,7 +247,10 @@ fn a_gap_in_the_quorum_interrupts_the_groups_of_the_survivor() {
     cluster.view.conditions.quorum_gaps_ms.insert(name("n2"), 4_600);
     let web = cluster.of("web");
     assert_eq!(web.protection, ProtectionState::Protected);
-    assert_eq!(web.losses[1].reason, "if n2 is lost, it stops, and restarts after 4.6 s");
+    assert_eq!(
+        web.losses[1].reason,
+        "if n2 is lost, it stops, and restarts once n2 is fenced (estimated: 4.6 s)"
+    );
 }
 
 #[test]

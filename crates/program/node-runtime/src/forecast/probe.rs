@@ -11,6 +11,7 @@ use futures::future::join_all;
 use model::NodeId;
 use node_data::clock;
 use peer_network::paths;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,10 +50,10 @@ pub(super) fn own_findings(node: &Node) -> VoterFindings {
     let is_unusable = |id: &NodeId| {
         Some(*id) != node.id() && state.has_fence(*id) && !node.leading.fences.is_usable(&state, *id)
     };
-    let unusable_fences: std::collections::BTreeSet<_> =
-        state.nodes.keys().copied().filter(is_unusable).collect();
-    let fences_vote = state.vote_place().is_some_and(|(_, place)| is_fence(place));
-    let lacks_vote_place =
-        node.third_vote.problem().is_some() || (fences_vote && !unusable_fences.is_empty());
+    let unusable_fences: BTreeSet<NodeId> = state.nodes.keys().copied().filter(is_unusable).collect();
+    let lacks_vote_place = match state.vote_place() {
+        Some((_, place)) if is_fence(place) => !unusable_fences.is_empty(),
+        _ => node.third_vote.problem().is_some(),
+    };
     VoterFindings { lacks_vote_place, unusable_fences }
 }

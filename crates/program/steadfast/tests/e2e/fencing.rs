@@ -193,6 +193,15 @@ fn of_two_nodes_the_leader_goes_on_once_the_other_is_switched_off() {
     let [leader, other] = fenced_pair(&cluster);
     wait_for("it runs somewhere", || online_on(leader, "web"));
     leader.run(&format!("node fence {}", other.name())).refused(&["steadfast quorum clear"]);
+    leader.ok(&format!("group move web --to {}", leader.name()));
+    let forecast = format!("if {0} is lost, it stops, and restarts once {0} is fenced", other.name());
+    eventually("the forecast has the interruption", || leader.ok("explain web").contains(&forecast));
+    let plan = leader.run(&format!("plan --if node:{}=down", other.name())).exited(3);
+    assert!(
+        plan.stdout.contains("start web/app") && plan.stderr.contains("all groups stop until"),
+        "{}",
+        plan.stdout
+    );
     other.host().kill().unwrap();
     eventually("the device is asked", || has(leader, "/root/wanted"));
     assert!(!leader.status().quorum.has, "it goes on before the other node is off");

@@ -127,6 +127,10 @@ fn one_copy_becomes_primary_the_address_follows_it_and_another_is_promoted_when_
         let owner = address_on(rest[0]).filter(|owner| *owner != primary)?;
         (roles(&rest).0 == [owner.clone()]).then_some(owner)
     });
+    rest[0].until("the clone is degraded", |status| {
+        let db = status.groups.iter().find(|group| group.name == "db");
+        db.is_some_and(|db| db.state == "online" && db.degraded.as_deref() == Some("2 of 3 instances run"))
+    });
     for node in &rest {
         for when in ["pre", "post"] {
             let what = format!("{when} promote {next}");

@@ -131,6 +131,8 @@ pub(super) fn recorded(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
 /// The planner's input as this node has it now.
 pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
     let (state, view) = node_runtime::forecast::inputs_for_hypotheses(node);
+    let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap(lost, *ms));
+    let remarks = node.leading.fences.sharing_power().iter().map(shares_power).chain(gaps).collect();
     PlanInputs {
         made: None,
         node: node.name().to_string(),
@@ -139,8 +141,15 @@ pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
         view,
         spec: (*state.spec).clone(),
         steps: Vec::new(),
-        remarks: node.leading.fences.sharing_power().iter().map(shares_power).collect(),
+        remarks,
     }
+}
+
+fn quorum_gap(lost: &NodeName, ms: u64) -> String {
+    let seconds = ms.div_ceil(1000);
+    format!(
+        "if {lost} is lost, all groups stop until it is fenced (estimated: {seconds} s). A witness prevents that"
+    )
 }
 
 fn shares_power(node: &NodeName) -> String {
