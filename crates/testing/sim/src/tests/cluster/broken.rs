@@ -60,22 +60,22 @@ pub(crate) enum Broken {
 impl Broken {
     /// Each with a seed that shows it.
     const ALL: [(Self, u64); 17] = [
-        (Self::FromReceipt, 17),
-        (Self::NoInFlight, 9),
-        (Self::FedWhatIsOverdue, 2045),
-        (Self::SharedStorageIgnored, 3),
-        (Self::MissingGateIgnored, 53),
+        (Self::FromReceipt, 2),
+        (Self::NoInFlight, 257),
+        (Self::FedWhatIsOverdue, 40),
+        (Self::SharedStorageIgnored, 15),
+        (Self::MissingGateIgnored, 14),
         (Self::StartBeforeCommit, 4),
-        (Self::NoQuorum, 10),
-        (Self::RevocationSkipped, 102),
-        (Self::ReleasedBeforeStopped, 89),
-        (Self::MonitorIgnoresDeadline, 142),
-        (Self::RelativeDeadline, 194),
-        (Self::TakeoverByWallClock, 17),
-        (Self::EvidenceIgnored, 19),
-        (Self::EvidenceOfOne, 24),
-        (Self::VoterAnswersBoth, 19),
-        (Self::SameLife, 2),
+        (Self::NoQuorum, 4),
+        (Self::RevocationSkipped, 104),
+        (Self::ReleasedBeforeStopped, 41),
+        (Self::MonitorIgnoresDeadline, 98),
+        (Self::RelativeDeadline, 4),
+        (Self::TakeoverByWallClock, 0),
+        (Self::EvidenceIgnored, 13),
+        (Self::EvidenceOfOne, 14),
+        (Self::VoterAnswersBoth, 13),
+        (Self::SameLife, 28),
         (Self::OrdersOfAnyGeneration, 2),
     ];
 }
@@ -103,10 +103,11 @@ impl Broken {
         match self {
             Self::Nothing | Self::HeartbeatsTrusted => &Fault::ALL,
             Self::FromReceipt | Self::NoInFlight | Self::NoQuorum => &[Cut, Freeze, Heal],
-            Self::FedWhatIsOverdue
-            | Self::MonitorIgnoresDeadline
-            | Self::SharedStorageIgnored
-            | Self::MissingGateIgnored => &[Cut, Freeze, KillDaemon, Heal],
+            // The cut must outlast the whole wait for a watchdog.
+            Self::FedWhatIsOverdue => &[Fault::Isolate],
+            Self::MonitorIgnoresDeadline | Self::SharedStorageIgnored | Self::MissingGateIgnored => {
+                &[Cut, Freeze, KillDaemon, Heal]
+            }
             Self::StartBeforeCommit | Self::RevocationSkipped => &[Cut, Freeze, Heal],
             Self::ReleasedBeforeStopped => &[Administrator],
             Self::RelativeDeadline => &[Cut, Stall, Heal],

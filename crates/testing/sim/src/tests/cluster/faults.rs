@@ -21,6 +21,8 @@ pub(crate) enum Fault {
     Cut,
     /// A link fails in one direction, or for one protocol.
     Block,
+    /// A node is cut off, unless a link is cut already.
+    Isolate,
     /// The network is whole again.
     Heal,
     KillDaemon,
@@ -105,6 +107,8 @@ impl World {
             Fault::Stall => self.stall(node),
             Fault::Cut => self.cut(node),
             Fault::Block => self.block(node),
+            Fault::Isolate if self.net.cut.iter().flatten().flatten().any(|cut| *cut) => {}
+            Fault::Isolate => self.isolate(node, true, true),
             Fault::Heal => self.net.heal(),
             Fault::KillDaemon => self.kill_daemon(node),
             Fault::KillMachine => self.kill_machine(node),
