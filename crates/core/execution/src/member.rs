@@ -81,7 +81,8 @@ impl Reporter {
             *self = Self { leader, attempt: self.attempt, ..Self::default() };
         }
         let leader = leader?;
-        let has_changes = self.in_flight.is_none() && self.acknowledged != 0 && self.acknowledged != number;
+        // The caller's `number` may be older than the report that was acknowledged.
+        let has_changes = self.in_flight.is_none() && self.acknowledged != 0 && self.acknowledged < number;
         if now < self.deadline && !has_changes {
             return None;
         }
@@ -139,6 +140,14 @@ mod tests {
         reporter.finished(Moment::from_ms(3), 2, Some(Sequel::Known));
         assert_eq!(poll(&mut reporter, 1_002, 1, 5), None);
         assert_eq!(poll(&mut reporter, 1_003, 1, 5), Some((3, 5)));
+    }
+
+    #[test]
+    fn a_number_that_is_older_than_the_acknowledged_report_is_no_change() {
+        let mut reporter = Reporter::default();
+        poll(&mut reporter, 0, 1, 1);
+        reporter.finished(Moment::from_ms(0), 1, Some(Sequel::Known));
+        assert_eq!(poll(&mut reporter, 0, 1, 0), None, "a leader would report to itself in an endless loop");
     }
 
     #[test]
