@@ -15,6 +15,8 @@ pub mod authority;
 pub mod connect;
 pub mod serve;
 pub mod verify;
+#[cfg(test)]
+mod version_tests;
 
 use ring::digest::{SHA256, digest};
 use rustls::crypto::CryptoProvider;

@@ -115,6 +115,24 @@ async fn whoever_is_not_a_node_of_this_cluster_is_refused_by_name() {
 }
 
 #[tokio::test]
+async fn a_server_that_offers_only_tls_1_2_is_refused() {
+    let ca = authority();
+    let (certificate, key) = signed(&ca, &node(SERVER_NAME));
+    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_protocol_versions(&[&rustls::version::TLS12])
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(
+            vec![certificate.der().clone()],
+            PrivateKeyDer::try_from(key.serialize_der()).unwrap(),
+        );
+    let (address, seen) = on_port(Some(config.unwrap()), export());
+    let error = client(&[address], &ca, token()).export().await.unwrap_err();
+    assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
+    assert!(!seen.lock().unwrap().concat().contains("hunter2"), "the token must not be sent");
+}
+
+#[tokio::test]
 async fn the_next_address_is_tried_and_all_are_named_when_none_answers() {
     let ca = authority();
     let closed = {

@@ -4,6 +4,7 @@ use super::mock::{Fault, MockStore};
 use super::tests::{open, open_mock, read, soon};
 use crate::Replacement;
 use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, Issuer, KeyPair};
+use rustls::SupportedProtocolVersion;
 use rustls::pki_types::PrivateKeyDer;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -64,13 +65,21 @@ async fn a_host_name_is_resolved() {
 }
 
 fn acceptor(certificate: &Certificate, key: &KeyPair) -> TlsAcceptor {
+    acceptor_for(&rustls::version::TLS13, certificate, key)
+}
+
+fn acceptor_for(
+    version: &'static SupportedProtocolVersion,
+    certificate: &Certificate,
+    key: &KeyPair,
+) -> TlsAcceptor {
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     // Unlike `with_single_cert`, this does not check that the key belongs to the certificate.
     let key = provider.key_provider.load_private_key(key).unwrap();
     let identity = rustls::sign::CertifiedKey::new(vec![certificate.der().clone()], key);
     let config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(&[version])
         .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(identity)));
@@ -131,6 +140,17 @@ async fn a_self_signed_certificate_is_trusted_if_it_is_in_the_file_and_the_serve
         let error = read_trusting(server, &file).await.unwrap_err();
         assert!(error.contains("invalid peer certificate"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_store_that_offers_only_tls_1_2_is_usable() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("server.pem");
+    let (_, certificate, key) = self_signed(&file);
+    let server = |key| acceptor_for(&rustls::version::TLS12, &certificate, key);
+    assert_eq!(read_trusting(server(&key), &file).await, Ok(()));
+    let error = read_trusting(server(&KeyPair::generate().unwrap()), &file).await.unwrap_err();
+    assert!(error.contains("invalid peer certificate"), "{error}");
 }
 
 #[tokio::test]
