@@ -22,7 +22,6 @@ use fencing::Device;
 use model::stored::{Actor, ClusterState, Command, FencingChange, NodeRecord};
 use model::{AbsolutePath, Incarnation, NodeId, NodeName};
 use node_data::clock;
-use planner::Standing;
 use power::{AfterFence, PoweredOff};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,26 +109,21 @@ impl Driver {
 fn targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> {
     let with_devices: Vec<_> = state.nodes.iter().filter(|(id, _)| state.has_fence(**id)).collect();
     let leads = !with_devices.is_empty() && planning::leads(node) && node.leading.leases.is_known(node);
-    let reports = leads.then(|| node.leading.reports().0);
+    let known = leads.then(|| (view::observations(node, state), node.leading.reports().0));
     let target = |id: NodeId, record: &NodeRecord| Target {
         devices: state.spec.fence(&record.name).to_vec(),
         recorded: record.incarnation,
         heard: heard_incarnation(node, id),
         was_seen: node.is_up(id) || node.last_seen(id).is_some(),
-        cause: reports.as_ref().and_then(|reports| match is_lost(node, state, id) {
-            true => {
+        cause: known.as_ref().and_then(|(observed, reports)| match observed.is_available(id) {
+            false => {
                 let takeover = |group: &_| node.leading.leases.takeover(node, state, group, id);
                 lost_cause(state, id, clock::wall().unix_ms(), takeover)
             }
-            false => stop_failed_cause(reports.latest(id)?),
+            true => stop_failed_cause(reports.latest(id)?),
         }),
     };
     with_devices.into_iter().map(|(id, record)| (*id, target(*id, record))).collect()
-}
-
-/// Whether the planner treats a node as lost.
-fn is_lost(node: &Node, state: &ClusterState, id: NodeId) -> bool {
-    state.nodes.get(&id).is_some_and(|record| view::standing(node, state, true, id, record) == Standing::Down)
 }
 
 /// The incarnation of a node that is heard now.

@@ -14,6 +14,7 @@
 //! report gates, watchdogs and shared storage that differ (`equipment`). `writers` judges which nodes write to that
 //! storage, and `losses` how long a group is away after the loss of its node. `link_faults` checks liveness and alarms
 //! under lasting faults of one direction or one protocol. `forecast` compares the forecast with what then happens.
+//! `fencing` gives the nodes fence devices, and a group that only a fence frees.
 //!
 //! `cases` runs thousands of seeds. `broken` puts known bugs back in, one at a time, and asks how many seeds
 //! the oracle needs to see each.
@@ -27,6 +28,7 @@ mod clock;
 mod database;
 mod equipment;
 mod faults;
+mod fencing;
 mod forecast;
 mod leading;
 mod link_faults;

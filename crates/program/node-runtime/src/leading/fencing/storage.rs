@@ -9,9 +9,10 @@
 //! 3. The device cuts it off, and confirms that.
 //! 4. Exactly the ownerships of step 1 are released: the node may be back, and have new ones.
 
-use super::{STORAGE_ONLY, is_lost};
+use super::STORAGE_ONLY;
 use crate::leading::lease::bound;
 use crate::node::Node;
+use crate::planning::view;
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
 use fencing::{Device, Power};
 use lease::Wait;
@@ -43,7 +44,7 @@ pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &D
 /// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
 async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Generation)>, String> {
     let until = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
-    while is_lost(node, &node.state(), id) && Instant::now() < until {
+    while !view::observations(node, &node.state()).is_available(id) && Instant::now() < until {
         let state = node.state();
         let (mut copies, mut have_expired) = (Vec::new(), true);
         for (group, record) in &state.groups {

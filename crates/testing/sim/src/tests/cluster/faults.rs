@@ -94,6 +94,9 @@ impl World {
         }
         let next = self.now_us + self.dice.within(50_000, self.pause_us);
         self.push(next, 0, Of::World, Event::Fault);
+        if self.fence_devices.is_some() && self.dice.per_mille(600) {
+            return self.lose_owner_of_disk();
+        }
         let node = self.any();
         let faults = self.broken.faults();
         let fault = faults[self.dice.one_of(faults.len())];
@@ -256,6 +259,10 @@ impl World {
     }
 
     pub(crate) fn start_machine(&mut self, node: usize) {
+        if self.machines[node].up {
+            // Its fence device was faster.
+            return;
+        }
         self.machines[node].up = true;
         self.machines[node].clock.reset(self.now_us);
         self.start(node);

@@ -25,6 +25,7 @@ use std::time::Duration;
 pub(crate) struct Leading {
     grantor: Grantor,
     pub(crate) reachability: Reachability,
+    pub(crate) fencer: execution::fencing::Fencer,
     inbox: Inbox,
     leader: Leader,
     /// The true time of the earliest poll that is scheduled.
@@ -219,6 +220,12 @@ impl World {
         };
         let environment = &NodeEnvironment { world: self, node };
         query(&Inputs { state: &daemon.state, reports: &daemon.leading.inbox.reports, observed, environment })
+    }
+
+    /// Whether this node leads with a majority, and knows all ownerships.
+    pub(crate) fn is_established_leader(&self, node: usize) -> bool {
+        let term = self.leads(node).filter(|_| self.has_majority(node));
+        term.is_some() && self.daemons[node].leading.grantor.known_term() == term
     }
 
     fn has_majority(&self, node: usize) -> bool {

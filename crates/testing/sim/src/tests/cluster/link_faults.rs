@@ -50,6 +50,7 @@ impl Cluster {
             watched: false,
             timeouts: false,
             default_gate: false,
+            fence_devices: None,
             quiet: true,
         };
         let (world, sooner) = World::begin(seed, kind, broken).await;

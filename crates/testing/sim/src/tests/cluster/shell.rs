@@ -80,7 +80,7 @@ pub(crate) struct Daemon {
     orders: Vec<Ordered>,
 }
 
-fn incarnation(life: u64) -> Incarnation {
+pub(crate) fn incarnation(life: u64) -> Incarnation {
     Incarnation(life.to_be_bytes())
 }
 
@@ -90,9 +90,19 @@ impl Daemon {
         self.writes.retain(|write| !matches!(write.proposal.actor, Actor::Local { .. }));
     }
 
+    /// Whether a write of such a command is not decided yet.
+    pub(crate) fn is_writing(&self, is_meant: impl Fn(&Command) -> bool) -> bool {
+        self.writes.iter().any(|write| is_meant(&write.proposal.command))
+    }
+
+    /// The latest incarnation of another node that this daemon has heard.
+    pub(crate) fn last_heard(&self, other: usize) -> Option<Incarnation> {
+        (self.lives[other] > 0).then(|| incarnation(self.lives[other]))
+    }
+
     /// Whether a report of its means is not decided yet.
     pub(crate) fn writes_its_means(&self) -> bool {
-        self.writes.iter().any(|write| matches!(write.proposal.command, Command::ReportMeans { .. }))
+        self.is_writing(|command| matches!(command, Command::ReportMeans { .. }))
     }
 
     pub(crate) fn new(node: usize, nodes: usize, world: &World) -> Self {
@@ -179,6 +189,7 @@ impl World {
         self.follow_orders(node);
         self.report(node);
         self.check_reachability(node);
+        self.drive_fencing(node);
         self.look(node);
     }
 

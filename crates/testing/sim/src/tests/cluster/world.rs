@@ -5,6 +5,7 @@ use crate::tests::cluster::broken::Broken;
 use crate::tests::cluster::clock::Dice;
 use crate::tests::cluster::database::{found, sleep_us};
 use crate::tests::cluster::equipment::Equipment;
+use crate::tests::cluster::fencing::{self, FenceDevices, FenceEvent};
 use crate::tests::cluster::machine::Machine;
 use crate::tests::cluster::monitor::Work;
 use crate::tests::cluster::net::{Message, Network};
@@ -76,6 +77,7 @@ pub(crate) enum Event {
     StartDaemon,
     StartMachine,
     Fault,
+    Fence(FenceEvent),
 }
 
 /// Who has to be awake for an event.
@@ -108,6 +110,9 @@ pub(crate) struct World {
     pub(crate) bites: usize,
     /// How often a leader has raised an alarm about an unreachable node or a broken link.
     pub(crate) link_alarms: usize,
+    pub(crate) fence_devices: Option<FenceDevices>,
+    /// How often a leader has released the groups of a node that it had fenced.
+    pub(crate) fences: usize,
     /// The gates are of nftables.
     pub(crate) timeouts: bool,
     /// Nothing is done to anybody, ever.
@@ -166,6 +171,7 @@ pub(crate) struct Shown {
     /// How often a database was stopped by its disk.
     pub(crate) reopened: u64,
     pub(crate) bites: usize,
+    pub(crate) fences: usize,
     /// How long after the healing all was online.
     pub(crate) online_after_us: u64,
     /// A number that differs as soon as anything happened otherwise.
@@ -183,6 +189,7 @@ pub(crate) struct Kind {
     pub(crate) watched: bool,
     pub(crate) timeouts: bool,
     pub(crate) default_gate: bool,
+    pub(crate) fence_devices: Option<FenceDevices>,
     pub(crate) quiet: bool,
 }
 
@@ -205,7 +212,9 @@ impl Kind {
 
     /// The file that is applied.
     fn spec(&self) -> ClusterSpec {
-        if self.default_gate {
+        if self.fence_devices.is_some() {
+            fencing::spec(self)
+        } else if self.default_gate {
             specification::spec_without_options(self.profile)
         } else {
             specification::spec(self.profile, self.assumed || self.watched, self.timeouts)
@@ -216,7 +225,16 @@ impl Kind {
         let nodes = if seed % 8 == 7 { 5 } else { 3 };
         let profile = if matches!(seed % 16, 3 | 9) { Profile::Fast } else { Profile::Default };
         let (assumed, watched, timeouts) = (seed.is_multiple_of(2), seed % 4 == 1, seed % 4 == 3);
-        Self { nodes, profile, assumed, watched, timeouts, default_gate: false, quiet: false }
+        Self {
+            nodes,
+            profile,
+            assumed,
+            watched,
+            timeouts,
+            default_gate: false,
+            fence_devices: None,
+            quiet: false,
+        }
     }
 }
 
@@ -232,7 +250,11 @@ fn equip(machines: &mut [Machine], equipment: Vec<Equipment>, spec: &ClusterSpec
 
 /// Runs a seed.
 pub(crate) fn run(seed: u64, broken: Broken) -> Shown {
-    let kind = Kind::new(seed, broken);
+    run_as(seed, Kind::new(seed, broken), broken)
+}
+
+/// Runs a seed in a world of this kind.
+pub(crate) fn run_as(seed: u64, kind: Kind, broken: Broken) -> Shown {
     simulate(seed, async move {
         let (world, mut sooner) = World::begin(seed, kind, broken).await;
         let healed_us = world.lock().healed_us;
@@ -317,6 +339,7 @@ impl Shared {
             violations: std::mem::take(&mut world.oracle.violations),
             moves: world.oracle.moves,
             bites: world.bites,
+            fences: world.fences,
             reopened: world.reopened,
             online_after_us,
             trace: world.trace,
@@ -382,6 +405,8 @@ impl World {
             assumed,
             default_gate,
             bites: 0,
+            fence_devices: kind.fence_devices,
+            fences: 0,
             link_alarms: 0,
             timeouts,
             quiet,
@@ -487,6 +512,7 @@ impl World {
             Event::StartDaemon => self.start_daemon(node),
             Event::StartMachine => self.start_machine(node),
             Event::Fault => self.fault(),
+            Event::Fence(event) => self.fence_event(node, event),
         }
     }
 
@@ -530,5 +556,6 @@ fn kind(event: &Event) -> u64 {
         Event::Fed => 12,
         Event::Bite { .. } => 13,
         Event::Written(_) => 14,
+        Event::Fence(_) => 15,
     }
 }

@@ -1,0 +1,226 @@
+//! Worlds with fence devices: drives `execution::fencing` as the daemon does, with a group that only a fence frees.
+//!
+//! Devices are slow, fail, lose their responses and hang. Several leaders may fence at once, and a leader may freeze or die
+//! in the middle of a fence. Left out: storage fences, and the records by which a device is distrusted.
+
+use crate::tests::cluster::broken::Broken;
+use crate::tests::cluster::shell::incarnation;
+use crate::tests::cluster::specification::{self, id, index};
+use crate::tests::cluster::world::{Event, Kind, Of, Shown, World, run_as};
+use crate::tests::seed_range::seeds;
+use execution::fencing::{Effect, Operation, Outcome, Target, has_purpose, lost_cause, stop_failed_cause};
+use execution::leader::view::Inputs;
+use model::NodeId;
+use model::desired::{ClusterSpec, NodeSpec, StallPolicy};
+use model::stored::{Command, NodeRecord};
+use std::collections::BTreeMap;
+
+/// The timeout of a device.
+const TIMEOUT_US: u64 = 8_000_000;
+
+/// An administrator powers a node on after this time, if the leader that fenced it has not.
+const ADMINISTRATOR_DELAY_US: u64 = 6_000_000;
+
+/// The behaviour of all fence devices of a world.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FenceDevices {
+    /// They confirm a fence only if they have cut the power.
+    Honest,
+    /// They control another outlet. The oracle must notice the result.
+    WrongOutlet,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum FenceEvent {
+    /// The device cuts the power of the event's node.
+    PowerOff,
+    /// An operation of the event's daemon on this node has ended.
+    Finished(NodeId, Outcome),
+    /// The event's daemon checks whether its `ConfirmDown` for this node is decided.
+    AwaitWrite(NodeId),
+}
+
+/// Two devices for each node, and a group with a disk that neither a watchdog nor an assumption protects.
+pub(crate) fn spec(kind: &Kind) -> ClusterSpec {
+    let node = |node: usize| NodeSpec {
+        name: format!("n{}", node + 1).parse().unwrap(),
+        failure_domain: None,
+        attributes: BTreeMap::new(),
+        capacity: BTreeMap::new(),
+        fence: ["/first", "/second"].map(|path| path.parse().unwrap()).into(),
+    };
+    let spec = specification::spec(kind.profile, true, kind.timeouts);
+    ClusterSpec { nodes: (0..kind.nodes).map(node).collect(), stall_policy: StallPolicy::default(), ..spec }
+}
+
+impl World {
+    /// Polls the state machine of a daemon, and starts its operations.
+    pub(crate) fn drive_fencing(&mut self, node: usize) {
+        if self.fence_devices.is_none() {
+            return;
+        }
+        self.record_incarnation(node);
+        let (now, targets) =
+            (self.now(node), self.with_inputs(node, |inputs| self.fence_targets(node, inputs)));
+        for (target, effect) in self.daemons[node].leading.fencer.poll(now, id(node), &targets) {
+            self.tell_people(node, || format!("fencing {target}: {effect:?}"));
+            if let Effect::Run(operation) = effect {
+                self.start_operation(node, target, operation);
+            }
+        }
+    }
+
+    /// The usual faults seldom outlast a fence. This one stalls the owner of the disk for long, or breaks its links.
+    pub(crate) fn lose_owner_of_disk(&mut self) {
+        let owner = self.oracle.online(self.now_us, self.oracle.groups() - 1);
+        let Some(owner) = owner.filter(|owner| self.machines[*owner].stalled_until_us <= self.now_us) else {
+            return self.net.heal();
+        };
+        let until_us = (self.now_us + self.dice.within(2_000_000, 8_000_000)).min(self.healed_us + 3_000_000);
+        match self.dice.within(0, 5) {
+            0 => self.isolate(owner, true, true),
+            1 => self.isolate(owner, false, true),
+            _ => self.stall_until(owner, until_us),
+        }
+    }
+
+    /// Keeps the node's incarnation in the database. Like the daemon, it takes up to half a second to notice.
+    fn record_incarnation(&mut self, node: usize) {
+        let (daemon, has_quorum) = (&self.daemons[node], self.has_quorum(node));
+        let (state, incarnation) = (daemon.state.clone(), incarnation(daemon.life));
+        let Some(NodeRecord { endpoints, protocol, software, incarnation: recorded, .. }) =
+            state.nodes.get(&id(node)).cloned()
+        else {
+            return;
+        };
+        let is_writing = daemon.is_writing(|command| matches!(command, Command::UpdateNode { .. }));
+        if recorded != Some(incarnation) && has_quorum && !is_writing && self.dice.per_mille(300) {
+            let command = Command::UpdateNode { node: id(node), endpoints, protocol, software, incarnation };
+            self.write_soon(node, command, None);
+        }
+    }
+
+    fn fence_targets(&self, node: usize, inputs: &Inputs<'_>) -> BTreeMap<NodeId, Target> {
+        let (daemon, leads) = (&self.daemons[node], self.is_established_leader(node));
+        let cause = |target: NodeId| match inputs.observed.is_available(target) {
+            true => stop_failed_cause(inputs.reports.latest(target)?),
+            false => {
+                let wall_ms = self.clock(node).wall.unix_ms();
+                lost_cause(inputs.state, target, wall_ms, |group| inputs.takeover(group, target))
+            }
+        };
+        let target = |target: NodeId, record: &NodeRecord| {
+            let is_self = target == id(node);
+            let last =
+                if is_self { Some(incarnation(daemon.life)) } else { daemon.last_heard(index(target)) };
+            Target {
+                devices: inputs.state.spec.fence(&record.name).to_vec(),
+                recorded: record.incarnation,
+                heard: last.filter(|_| is_self || daemon.peers.is_up(target)),
+                was_seen: last.is_some(),
+                cause: leads.then(|| cause(target)).flatten(),
+            }
+        };
+        inputs.state.nodes.iter().map(|(id, record)| (*id, target(*id, record))).collect()
+    }
+
+    fn start_operation(&mut self, node: usize, target: NodeId, operation: Operation) {
+        match operation {
+            Operation::CheckPurpose(cause) => {
+                let has_purpose = self.with_inputs(node, |inputs| {
+                    has_purpose(inputs.state, target, &cause, |state| Inputs { state, ..*inputs }.view())
+                });
+                self.finish_after(1_000, node, target, has_purpose);
+            }
+            Operation::Fence(_) => self.use_device(node, target),
+            Operation::ConfirmDown(incarnation) => {
+                self.fences += 1;
+                let name = self.daemons[node].state.nodes[&target].name.clone();
+                self.write_soon(node, Command::ConfirmDown { node: name, incarnation }, None);
+                self.fence_event(node, FenceEvent::AwaitWrite(target));
+            }
+            Operation::PowerOn(_) => {
+                let (delay_us, works) = (self.dice.within(10_000, 1_000_000), self.dice.per_mille(850));
+                if works {
+                    self.push(self.now_us + delay_us, index(target), Of::World, Event::StartMachine);
+                }
+                self.finish_after(delay_us, node, target, works);
+            }
+        }
+    }
+
+    fn use_device(&mut self, node: usize, target: NodeId) {
+        let longest_us = if self.dice.per_mille(200) { 4_000_000 } else { 300_000 };
+        let off_us = self.dice.within(5_000, longest_us);
+        let response_us = off_us + self.dice.within(1_000, longest_us);
+        let (cuts_power, response_us, confirms) = match self.dice.within(0, 10) {
+            // After the faults have ended, all nodes must stay up.
+            _ if self.now_us + off_us >= self.healed_us => (false, response_us, false),
+            0 => (false, response_us, false),
+            // The response is lost.
+            1 => (true, response_us, false),
+            2 => (self.dice.per_mille(500), TIMEOUT_US, false),
+            _ => (true, response_us, true),
+        };
+        if cuts_power && self.fence_devices == Some(FenceDevices::Honest) {
+            self.push(self.now_us + off_us, index(target), Of::World, Event::Fence(FenceEvent::PowerOff));
+        }
+        self.finish_after(response_us, node, target, confirms);
+    }
+
+    fn finish_after(&mut self, delay_us: u64, node: usize, target: NodeId, succeeded: bool) {
+        let outcome = if succeeded { Outcome::Succeeded } else { Outcome::Failed };
+        self.push_daemon(self.now_us + delay_us, node, Event::Fence(FenceEvent::Finished(target, outcome)));
+    }
+
+    pub(crate) fn fence_event(&mut self, node: usize, event: FenceEvent) {
+        match event {
+            FenceEvent::PowerOff if self.machines[node].up => {
+                self.tell_people(node, || "is powered off by its fence device".to_owned());
+                self.cut_power(node);
+                let back_us = (self.now_us + ADMINISTRATOR_DELAY_US).min(self.healed_us + 3_000_000);
+                self.push(back_us, node, Of::World, Event::StartMachine);
+            }
+            FenceEvent::PowerOff => {}
+            FenceEvent::Finished(target, outcome) => {
+                self.daemons[node].leading.fencer.finish(target, outcome);
+                self.drive_fencing(node);
+            }
+            FenceEvent::AwaitWrite(target) => {
+                let name = format!("n{target}");
+                let is_meant = |command: &Command| matches!(command, Command::ConfirmDown { node, .. } if node.as_str() == name);
+                match self.daemons[node].is_writing(is_meant) {
+                    true => self.push_daemon(self.now_us + 20_000, node, Event::Fence(event)),
+                    false => self.finish_after(0, node, target, true),
+                }
+            }
+        }
+    }
+}
+
+fn run(seed: u64, devices: FenceDevices) -> Shown {
+    let usual = Kind::new(seed, Broken::Nothing);
+    let kind =
+        Kind { assumed: false, watched: false, default_gate: false, fence_devices: Some(devices), ..usual };
+    run_as(seed, kind, Broken::Nothing)
+}
+
+#[test]
+fn with_fence_devices_no_group_is_ever_effective_on_two_nodes_in_any_seeds() {
+    let (mut fences, mut count) = (0, 0);
+    for seed in seeds(60) {
+        let shown = run(seed, FenceDevices::Honest);
+        let how = format!("STEADFAST_SEEDS={seed}..{} cargo xtask test -p sim cluster::fencing", seed + 1);
+        assert!(shown.violations.is_empty(), "seed {seed}: {:?}\n{how}", shown.violations);
+        (fences, count) = (fences + shown.fences, count + 1);
+    }
+    eprintln!("{fences} fences in {count} seeds");
+    assert!(fences >= count / 4, "{fences} fences in {count} seeds: the world is too quiet");
+}
+
+#[test]
+fn the_oracle_notices_a_device_with_the_wrong_outlet() {
+    let has_two_owners =
+        |seed| run(seed, FenceDevices::WrongOutlet).violations.iter().any(|it| it.starts_with("S1"));
+    assert!((0..30).any(has_two_owners));
+}
