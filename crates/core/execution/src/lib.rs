@@ -33,5 +33,5 @@ pub mod takeover_wait;
 
 pub use executor::{Dispatch, Executor, Key};
 pub use order::{CopyReport, FailureSeen, Order, Report, Reports, ResourceReport, Sequel};
-pub use runner::{Clock, Effect, Feeding, Runner, Target};
+pub use runner::{Clock, Effect, Feeding, Notice, Runner, Target};
 pub use runner::{OFFLINE_WITHIN, ONLINE_WITHIN};

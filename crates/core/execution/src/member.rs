@@ -30,6 +30,7 @@ pub fn apply_database(runner: &mut Runner, clock: Clock, me: NodeId, state: &Clu
         let record = state.groups.get(group);
         record.is_some_and(|record| record.failures.iter().any(|failure| failure.resource == *resource))
     });
+    runner.follow_records(state);
     runner.applied(clock, state.revision, &state.spec, state.copies_of(me), state.following(me));
     owned_nothing && !runner.owns_nothing()
 }

@@ -54,7 +54,7 @@ fn held_things<'a>(
             record.copies.keys().flat_map(|node| record.former.iter().map(move |one| (*node, one)))
         {
             // A node that has said so never starts it again: its last word counts when it is lost, too.
-            if has_ended(state, reports, group, node, former) {
+            if former.stopped_on.contains(&node) || has_ended(state, reports, group, node, former) {
                 continue;
             }
             let ends = match is_there(node) {
@@ -121,7 +121,11 @@ mod tests {
         };
         let record = GroupRecord {
             copies: [(NodeId(1), copy)].into(),
-            former: vec![FormerResource { spec: serde_json::from_str(ip).unwrap(), as_of: Revision(7) }],
+            former: vec![FormerResource {
+                spec: serde_json::from_str(ip).unwrap(),
+                as_of: Revision(7),
+                stopped_on: [].into(),
+            }],
             ..GroupRecord::default()
         };
         let new = format!(r#"{{"groups": [{{"name": "new", "resources": [{ip}]}}]}}"#);

@@ -9,8 +9,8 @@ pub use confined::{CONFINED_AGENTS, GateGap, gate_gap};
 
 use lease::bound::Remedy;
 use lease::{Bound, Figures, Guard, Means, Need, Settings, Wait, Watchdog};
-use model::desired::{Exclusive, ResourceSpec, StallPolicy};
-use model::stored::{ClusterState, CopyRecord, GateKind, NodeMeans};
+use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy};
+use model::stored::{ClusterState, CopyRecord, GateKind, GroupRecord, NeedRecord, NodeMeans, RestartGrace};
 use model::{GroupName, NodeId, ResourceName, TypeName};
 use std::cell::LazyCell;
 use std::time::Duration;
@@ -81,7 +81,11 @@ pub fn service_unit(kind: &TypeName) -> Option<String> {
 pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Option<GateGap> {
     let path = || format!("{group}/{}", spec.name);
     let is_covered = || means.units.as_ref().is_some_and(|units| units.contains(&path()));
-    (gate_of(&spec.kind) == GateOf::Unit && !is_covered()).then_some(GateGap::Unit)
+    match gate_of(&spec.kind) {
+        GateOf::Unit if means.socket_units.contains(&path()) => Some(GateGap::Socket),
+        GateOf::Unit if !is_covered() => Some(GateGap::Unit),
+        _ => None,
+    }
 }
 
 /// Whether a gate is put in front of a resource. In front of processes it always is, whether other nodes rely on it or
@@ -106,11 +110,13 @@ pub struct Demand {
     pub gate: GateOf,
     /// Why that gate is not enough.
     pub gap: Option<GateGap>,
+    /// It writes to disks that another node can write to, which no gate prevents.
+    pub writes_to_disks: bool,
 }
 
 impl Demand {
     /// The demand of a resource on a node. `gap_there` says why the gate of its processes is not enough on that node;
-    /// `exclusive` is the strictest word of all files since the resource was started.
+    /// `exclusive` is the strictest setting that its node may still be running.
     #[must_use]
     pub fn new(
         spec: &ResourceSpec,
@@ -118,20 +124,49 @@ impl Demand {
         gap_there: impl Fn(&ResourceSpec) -> Option<GateGap>,
     ) -> Self {
         let (resource, gate) = (spec.name.clone(), gate_of(&spec.kind));
-        if exclusive == Exclusive::Gate && gate == GateOf::Unit && gap_there(spec) == Some(GateGap::Unit) {
-            return Self { resource, exclusive, gate: GateOf::Nothing, gap: Some(GateGap::Unit) };
+        let mut demand =
+            Self { resource, exclusive, gate, gap: None, writes_to_disks: spec.storage_access().is_some() };
+        match (exclusive, gate) {
+            (Exclusive::Gate, GateOf::Unit) => {
+                demand.gap = gap_there(spec).filter(|gap| matches!(gap, GateGap::Unit | GateGap::Socket));
+                demand.gate = if demand.gap.is_some() { GateOf::Nothing } else { gate };
+            }
+            (Exclusive::Process, GateOf::Processes | GateOf::Unit) => {
+                demand.gap = gate_gap(spec).or_else(|| gap_there(spec));
+                demand.exclusive = if demand.gap.is_some() { exclusive } else { Exclusive::Gate };
+                demand.writes_to_disks |=
+                    spec.is_database() && matches!(gap_there(spec), Some(GateGap::Storage(_)));
+            }
+            _ => {}
         }
-        if exclusive != Exclusive::Process || !matches!(gate, GateOf::Processes | GateOf::Unit) {
-            return Self { resource, exclusive, gate, gap: None };
-        }
-        let gap = gate_gap(spec).or_else(|| gap_there(spec));
-        let exclusive = if gap.is_some() { exclusive } else { Exclusive::Gate };
-        Self { resource, exclusive, gate, gap }
+        demand
+    }
+
+    /// The demand of a resource of which only the need is known.
+    fn of_unknown(need: &NeedRecord) -> Self {
+        let NeedRecord { resource, exclusive } = need.clone();
+        Self { resource, exclusive, gate: GateOf::Nothing, gap: None, writes_to_disks: false }
+    }
+
+    fn need(&self, means: &NodeMeans) -> Need {
+        let guard = if self.exclusive == Exclusive::Gate { guard(means, self.gate) } else { Guard::None };
+        Need { resource: self.resource.clone(), exclusive: self.exclusive, guard }
     }
 }
 
+/// Whether the protection of a copy still covers an earlier configuration of its group.
+#[must_use]
+pub fn awaits_confirmation(spec: &GroupSpec, record: &GroupRecord, owner: NodeId, copy: &CopyRecord) -> bool {
+    copy.needs.iter().any(|need| !is_configured(spec, need))
+        || record.former.iter().any(|former| !former.stopped_on.contains(&owner))
+}
+
+fn is_configured(spec: &GroupSpec, need: &NeedRecord) -> bool {
+    spec.resources.iter().any(|one| one.name == need.resource && one.exclusive == need.exclusive)
+}
+
 /// How long a successor of this copy waits, and the sum that says so. `spec_of` finds the resources that may run under
-/// it.
+/// it. The result has one resource for each of the copy's needs, in the same order.
 #[must_use]
 pub fn bound<'s>(
     settings: &Settings,
@@ -146,20 +181,57 @@ pub fn bound<'s>(
     let means = member.or_else(|| state.evicted.get(&owner).map(|gone| &gone.means)).unwrap_or(&nothing);
     let shared_storage = LazyCell::new(|| state.shared_storage(owner).map(GateGap::Storage));
     // A copy that is only thought of has no generation, and its units are where they belong.
-    let is_real = copy.generation.0 > 0;
+    let record = state.groups.get(group).filter(|_| copy.generation.0 > 0);
     let gap = |spec: &ResourceSpec| {
-        unit_gap(means, group, spec).filter(|_| is_real).or_else(|| shared_storage.clone())
+        let unit =
+            unit_gap(means, group, spec).filter(|gap| copy.generation.0 > 0 || *gap == GateGap::Socket);
+        unit.or_else(|| shared_storage.clone())
     };
-    let demands = copy.needs.iter().map(|need| match spec_of(&need.resource) {
-        Some(spec) => Demand::new(spec, need.exclusive, gap),
-        None => Demand {
-            resource: need.resource.clone(),
-            exclusive: need.exclusive,
-            gate: GateOf::Nothing,
-            gap: None,
-        },
+    let configured = record.and_then(|_| state.spec.group(group));
+    let former = record.iter().flat_map(|record| &record.former);
+    let former: Vec<&ResourceSpec> =
+        former.filter(|it| !it.stopped_on.contains(&owner)).map(|it| &it.spec).collect();
+    let wait = |demand: &Demand| Bound::new(settings, of_node(settings, means), &[demand.need(means)]).wait();
+    let demands = copy.needs.iter().map(|need| {
+        let spec = spec_of(&need.resource);
+        let mut demand =
+            spec.map_or_else(|| Demand::of_unknown(need), |it| Demand::new(it, need.exclusive, gap));
+        let mut is_outdated = configured.is_some_and(|spec| !is_configured(spec, need));
+        // Until it is restarted, a resource may be of an earlier type, which the gate of the current one does not cover.
+        for former in former.iter().filter(|former| former.name == need.resource) {
+            let earlier = Demand::new(former, former.exclusive, gap);
+            if wait(&earlier) > wait(&demand) {
+                (demand, is_outdated) = (earlier, true);
+            }
+        }
+        if is_outdated { Demand { gap: Some(GateGap::Outdated), ..demand } } else { demand }
     });
-    bound_on(settings, means, demands)
+    let demands: Vec<Demand> = demands.collect();
+    let mut bound = bound_on(settings, means, demands.iter().cloned());
+    for (resource, demand) in bound.resources.iter_mut().zip(&demands) {
+        let remedy = remedy_for_copy(state, means, group, demand);
+        resource.shorter.splice(..0, remedy.filter(|_| resource.wait > Wait::For(Duration::ZERO)));
+    }
+    match record.and_then(|record| record.restart_grace_of(owner, copy.generation)) {
+        Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
+        None => bound,
+    }
+}
+
+/// The action that gives a running copy the protection that a newly started one would have.
+fn remedy_for_copy(
+    state: &ClusterState,
+    means: &NodeMeans,
+    group: &GroupName,
+    demand: &Demand,
+) -> Option<Remedy> {
+    match demand.gap.as_ref()? {
+        GateGap::Unit if guard(means, GateOf::Unit) == Guard::Gate => {
+            Some(Remedy::RestartResource(group.clone(), demand.resource.clone()))
+        }
+        GateGap::Outdated if !state.speaks(3) => Some(Remedy::UpgradeProtocol(group.clone())),
+        _ => None,
+    }
 }
 
 /// The bound of a group with these demands on a node with these means.
@@ -169,23 +241,24 @@ pub(crate) fn bound_on(
     demands: impl Iterator<Item = Demand>,
 ) -> Bound {
     let demands: Vec<Demand> = demands.collect();
-    let need = |demand: &Demand| Need {
-        resource: demand.resource.clone(),
-        exclusive: demand.exclusive,
-        guard: match demand.exclusive {
-            Exclusive::Gate => guard(means, demand.gate),
-            Exclusive::Process | Exclusive::None => Guard::None,
-        },
-    };
-    let needs: Vec<Need> = demands.iter().map(need).collect();
+    let needs: Vec<Need> = demands.iter().map(|demand| demand.need(means)).collect();
+    // The other resources of the group use those disks.
+    let has_disks =
+        demands.iter().any(|demand| demand.writes_to_disks && demand.exclusive != Exclusive::None);
     let mut bound = Bound::new(settings, of_node(settings, means), &needs);
     for (resource, Demand { gate, gap, .. }) in bound.resources.iter_mut().zip(demands) {
+        let could_be_gated =
+            !has_disks && !matches!(gap, Some(GateGap::Unit | GateGap::Socket | GateGap::Outdated));
         // Some things cannot be gated on any node, others not on this one.
         resource.shorter.retain(|remedy| match remedy {
-            Remedy::DeclareGate => guard(means, gate) != Guard::None,
-            Remedy::Gate => gate != GateOf::Nothing,
+            Remedy::DeclareGate => could_be_gated && guard(means, gate) != Guard::None,
+            Remedy::Gate => gate != GateOf::Nothing && !has_disks,
             _ => true,
         });
+        if has_disks && resource.shorter.first() == Some(&Remedy::Watchdog) {
+            resource.shorter[0] = Remedy::FenceOrWatchdog;
+            resource.shorter.retain(|remedy| *remedy != Remedy::Fence);
+        }
         resource.gate_gap = gap.map(|gap| gap.to_string());
     }
     bound

@@ -20,15 +20,25 @@
 //!   and is tried again: nobody starts it elsewhere meanwhile.
 //!
 //! The caller gives it the time, what happened, and the database; and carries out the [`Effect`]s in their
-//! order. `local` is one group; `calls` is what monitors answer; `obstacles` is what keeps a resource from
-//! running here; `notes` are the parameters with which things were started; `newcomers` are members that are new in a group that runs; `feeding` is what a watchdog goes by.
+//! order.
+//!
+//! * `local`: one group on this node. `opening`: opening and closing it under the lease.
+//! * `calls`: calls to monitors and their results. `obstacles`: external causes that keep a resource from running here.
+//! * `reconfiguration`: changes of the configuration. `newcomers`: resources that are new in a running group.
+//! * `notes`: the parameters with which resources were started.
+//! * `records`: this node's copies in the database. `maintenance`: groups that outlast a daemon restart.
+//! * `feeding`: the deadline of the watchdog.
 
 mod calls;
 mod feeding;
 mod local;
+mod maintenance;
 mod newcomers;
 mod notes;
 mod obstacles;
+mod opening;
+mod reconfiguration;
+mod records;
 #[cfg(test)]
 mod tests;
 
@@ -38,9 +48,9 @@ use crate::order::{Order, Report};
 use lease::{Granted, Holder, Pair, Settings};
 use local::{Local, Opened, Phase};
 use model::desired::{ClusterSpec, ResourceSpec};
-use model::stored::{LeaseGrant, LeaseRequest};
+use model::stored::{Command, LeaseGrant, LeaseRequest};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision, Timestamp};
-use planner::{Action, State};
+use planner::Action;
 use resource_api::{Instance, ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -126,6 +136,21 @@ pub enum Effect {
         /// Deadline, on CLOCK_BOOTTIME.
         until: Moment,
     },
+    /// The resources of an open group have changed: the monitors get a new order in which to stop them at the deadline.
+    StopOrder {
+        /// The group.
+        group: GroupName,
+        /// Deadline, on CLOCK_BOOTTIME.
+        until: Moment,
+        /// As in [`Self::OpenGate`].
+        stops: Vec<Vec<ResourceName>>,
+    },
+    /// Remove these gates. Their resources are stopped, and no longer configured with them.
+    RemoveGates(Vec<Target>),
+    /// Propose this command once. The runner repeats it until the database shows the result.
+    Propose(Command),
+    /// Raise an event.
+    Notify(Notice),
     /// The gates are closed, and stay.
     CloseGate(Vec<Target>),
     /// Nothing of the group is here: its gates go, and the monitors' deadline does.
@@ -139,6 +164,17 @@ pub enum Effect {
     Release(Pair),
     /// Write down a failure, then call [`Runner::recorded`].
     Record(GroupName, crate::order::FailureSeen),
+}
+
+/// An interruption of service that must appear in the event log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Notice {
+    /// A resource that ran in this ownership is started again, after it was stopped for this reason.
+    Restarting(ResourceId, String),
+    /// A group is stopped because its lease expired or its ownership was revoked.
+    LeaseExpired(GroupName),
+    /// A resource that a previous daemon had started is no longer running.
+    StoppedWithoutDaemon(ResourceId),
 }
 
 /// How long a resource may take to come online, if the file does not say: Windows' pending time-out, which
@@ -177,6 +213,7 @@ pub struct Runner {
     /// known yet, since there was no lease.
     inherited: Option<BTreeMap<GroupName, Generation>>,
     following: BTreeSet<GroupName>,
+    records: records::Records,
     /// Nothing of a life before this one is left that its watchdog has to be thought of for.
     settled: bool,
     revision: Revision,
@@ -237,6 +274,7 @@ impl Runner {
             notes: BTreeMap::new(),
             inherited: None,
             following: BTreeSet::new(),
+            records: records::Records::default(),
             settled: false,
             revision: Revision(0),
             spec: Arc::default(),
@@ -293,21 +331,6 @@ impl Runner {
         self.revision
     }
 
-    fn follow_file(&mut self, spec: &Arc<ClusterSpec>) {
-        self.spec = Arc::clone(spec);
-        for group in &spec.groups {
-            if self.groups.get(&group.name).is_none_or(|local| !local.is_of(group)) {
-                self.take_up(group);
-            }
-        }
-        let known: BTreeSet<&GroupName> = spec.groups.iter().map(|group| &group.name).collect();
-        let gone: Vec<GroupName> = self.groups.keys().filter(|name| !known.contains(name)).cloned().collect();
-        for name in gone {
-            self.take_away(&name);
-        }
-        self.spent.retain(|name, _| known.contains(name) || self.held.contains_key(name));
-    }
-
     /// A heartbeat is due: what has ended is stopped, and the lease is asked for.
     pub fn beat(&mut self, clock: Clock) -> LeaseRequest {
         self.go_on(clock);
@@ -316,6 +339,7 @@ impl Runner {
         self.look_for_obstacles(clock);
         self.try_newcomers(clock);
         self.give_back(clock);
+        self.update_records(clock);
         self.holder.ask(clock.boot)
     }
 
@@ -355,7 +379,10 @@ impl Runner {
         match (order.action, &order.resource) {
             (Action::Probe, Some(one)) => self.probe(&order.group, one)?,
             (Action::Start, Some(one)) => self.start(clock, &pair, one)?,
-            (Action::Stop, Some(one)) => self.stop(&order.group, one)?,
+            (Action::Stop, Some(one)) => {
+                self.unit(&order.group, one)?.note_stop_reason(&order.reason);
+                self.stop(&order.group, one)?;
+            }
             (Action::Promote, _) => self.turn(&pair, Verb::Promote)?,
             (Action::Demote, _) => self.turn(&pair, Verb::Demote)?,
             (Action::Release, _) => self.release(&pair)?,
@@ -397,10 +424,15 @@ impl Runner {
 
     /// Everything is stopped here, and closed.
     pub fn close_all(&mut self, clock: Clock) {
+        self.close_all_except(clock, &BTreeMap::new());
+    }
+
+    /// As [`Self::close_all`], but these groups keep running.
+    pub fn close_all_except(&mut self, clock: Clock, kept: &BTreeMap<GroupName, Generation>) {
         let open: Vec<GroupName> = self
             .groups
             .iter()
-            .filter(|(_, local)| local.opened.is_some())
+            .filter(|(name, local)| local.opened.is_some() && !kept.contains_key(*name))
             .map(|(name, _)| name.clone())
             .collect();
         for name in open {
@@ -450,184 +482,6 @@ impl Runner {
         self.touch(&pair.group);
     }
 
-    /// With the first lease of this life it is known what lives before it may have had: whatever they knew of
-    /// was written when that lease was granted, and is applied here.
-    fn inherit(&mut self, clock: Clock) {
-        if self.inherited.is_none() && !self.holder.remaining(clock.boot).is_zero() {
-            self.spent.clone_from(&self.held);
-            self.inherited = Some(self.held.clone());
-        }
-    }
-
-    /// What is released, here or perhaps by a life before this one, and still this node's as far as it knows:
-    /// it is released once more, until the database has it. Whatever became of the first time, nobody gets the
-    /// group before.
-    fn give_back(&mut self, clock: Clock) {
-        let over = |(group, generation): &(&GroupName, &Generation)| {
-            let is_spent = self.spent.get(*group).is_some_and(|spent| spent >= *generation);
-            let is_asked = self.released.get(*group).is_some_and(|at| at.plus(WRITTEN) > clock.boot);
-            let is_here = |local: &Local| local.opened.is_some() || local.may_run();
-            is_spent && !is_asked && !self.groups.get(*group).is_some_and(is_here)
-        };
-        let over: Vec<Pair> = self.held.iter().filter(over).map(pair).collect();
-        for pair in over {
-            self.released.insert(pair.group.clone(), clock.boot);
-            self.closed(&pair);
-        }
-    }
-
-    /// The deadlines of all that goes on are moved on.
-    fn go_on(&mut self, clock: Clock) {
-        self.inherit(clock);
-        self.look_for_orphans();
-        // What was found running, and is this node's, is opened as soon as there is a lease.
-        let found: Vec<Pair> =
-            self.held.iter().filter(|(name, _)| self.is_found_running(name)).map(pair).collect();
-        for pair in found {
-            if self.open(clock, &pair, true).is_err() {
-                // Somebody else may know the deadline that it had, its monitor or its gate; this one knows
-                // when it has passed at the latest.
-                self.holder.adopt(clock.boot, pair, self.latest_of_before);
-            }
-        }
-        for (pair, until) in self.holder.refresh(clock.boot) {
-            let Some(local) = self.groups.get(&pair.group) else { continue };
-            let (targets, up) = (local.targets(), local.addresses_up());
-            self.effects.push(Effect::Renew { group: pair.group, targets, up, until });
-        }
-        self.give_back(clock);
-    }
-
-    fn is_found_running(&self, name: &GroupName) -> bool {
-        let Some(local) = self.groups.get(name) else { return false };
-        local.opened.is_none() && local.units.values().any(|unit| unit.state == State::Online)
-    }
-
-    /// What has to be closed is closed.
-    fn expire(&mut self, clock: Clock) {
-        for pair in self.holder.expire(clock.boot) {
-            match self.groups.get_mut(&pair.group) {
-                None => self.closed(&pair),
-                Some(local) => {
-                    let known = local
-                        .opened
-                        .get_or_insert(Opened { generation: pair.generation, phase: Phase::Open });
-                    if known.generation == pair.generation && known.phase != Phase::Closing {
-                        known.phase = Phase::Closing;
-                        local.waiting.clear();
-                        let targets = local.targets();
-                        self.effects.push(Effect::CloseGate(targets));
-                        self.touch(&pair.group);
-                    }
-                    self.wind_down(&pair.group);
-                }
-            }
-        }
-    }
-
-    /// Opens a group, or sees that it is open. Whether its gates are open already.
-    fn open(&mut self, clock: Clock, pair: &Pair, found: bool) -> Result<bool, Refused> {
-        let local = self.local_group(&pair.group)?;
-        match local.opened {
-            Some(Opened { generation, phase: Phase::Open })
-                if generation == pair.generation && local.may_run() =>
-            {
-                Ok(true)
-            }
-            Some(Opened { generation, phase: Phase::Opening }) if generation == pair.generation => Ok(false),
-            Some(Opened { generation, phase }) if generation != pair.generation || phase != Phase::Open => {
-                Err(Refused::NotNow(format!("{} is being stopped here", pair.group)))
-            }
-            // Open, and nothing of it runs: it is opened anew. While this process did nothing, the monitors
-            // may have seen the deadline pass, and a deadline that has passed is not prolonged.
-            opened => {
-                let (targets, stops) = (local.targets(), local.stops());
-                if !self.keeps_its_word {
-                    return Err(Refused::NotNow(
-                        "the cluster is yet to hear what guards this node".to_owned(),
-                    ));
-                }
-                if opened.is_none() {
-                    self.not_spent(pair, found)?;
-                }
-                let until = self.holder.open(clock.boot, pair)?;
-                let local = self.local_group(&pair.group)?;
-                local.renew_newcomers(found);
-                local.opened = Some(Opened { generation: pair.generation, phase: Phase::Opening });
-                self.effects.push(Effect::OpenGate { pair: pair.clone(), targets, until, found, stops });
-                self.touch(&pair.group);
-                Ok(false)
-            }
-        }
-    }
-
-    /// What was released is over; what a life before this one had goes on if it was found running.
-    fn not_spent(&mut self, pair: &Pair, found: bool) -> Result<(), Refused> {
-        let inherited = self.inherited.as_mut().filter(|_| found);
-        if inherited.and_then(|inherited| inherited.remove(&pair.group)) == Some(pair.generation) {
-            return Ok(());
-        }
-        match self.spent.get(&pair.group).is_some_and(|spent| *spent >= pair.generation) {
-            true => Err(Refused::NotNow(format!("{pair} is given back by this node"))),
-            false => Ok(()),
-        }
-    }
-
-    /// Closes a group of which nothing runs.
-    fn closed(&mut self, pair: &Pair) {
-        let targets = match self.groups.get_mut(&pair.group) {
-            Some(local) => {
-                local.opened = None;
-                local.units.values_mut().for_each(|unit| unit.has_run = false);
-                local.primary = false;
-                local.targets()
-            }
-            None => Vec::new(),
-        };
-        self.holder.closed(pair);
-        let spent = self.spent.entry(pair.group.clone()).or_default();
-        *spent = pair.generation.max(*spent);
-        if let Some(inherited) = &mut self.inherited {
-            inherited.remove(&pair.group);
-        }
-        self.effects.push(Effect::Closed { group: pair.group.clone(), targets });
-        self.effects.push(Effect::Release(pair.clone()));
-        self.touch(&pair.group);
-    }
-
-    fn release(&mut self, pair: &Pair) -> Result<(), Refused> {
-        let local = self.local_group(&pair.group)?;
-        if let Some((name, unit)) = local.units.iter().find(|(_, unit)| unit.state.may_run()) {
-            let (group, state) = (&pair.group, local::word(unit.state));
-            return Err(Refused::NotNow(format!("{group}/{name} is {state} here")));
-        }
-        match local.opened {
-            Some(opened) if opened.generation != pair.generation => {
-                Err(Refused::NotNow(format!("{} is open in another generation", pair.group)))
-            }
-            _ => {
-                self.closed(pair);
-                Ok(())
-            }
-        }
-    }
-
-    /// Stops all of a group, what nothing needs first; once nothing is left, closes it.
-    fn wind_down(&mut self, group: &GroupName) {
-        let Some(local) = self.groups.get(group) else { return };
-        let Some(opened) = local.opened else { return };
-        let next = local.next_to_stop();
-        if next.is_empty() && !local.may_run() {
-            let pair = Pair { group: group.clone(), generation: opened.generation };
-            self.closed(&pair);
-            return;
-        }
-        for one in next {
-            // It is known here.
-            let _ = self.stop(group, &one);
-        }
-    }
-
     fn local_group(&mut self, group: &GroupName) -> Result<&mut Local, Refused> {
         self.groups.get_mut(group).ok_or_else(|| Refused::Unknown(group.to_string()))
     }
@@ -638,8 +492,4 @@ impl Runner {
             local.changed = self.number;
         }
     }
-}
-
-fn pair((group, generation): (&GroupName, &Generation)) -> Pair {
-    Pair { group: group.clone(), generation: *generation }
 }

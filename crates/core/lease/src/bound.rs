@@ -10,6 +10,7 @@
 //! gate (nftables)             D ≥ (1+ρ) · [ 2L/(1−ρ)                + ε ]
 //! process, with a watchdog    D ≥ (1+ρ) · [  L/(1−ρ) + 3(W+δ)/(1−ρ) + ε ]
 //! process, by assumption      D ≥ (1+ρ) · [  L/(1−ρ) + 2X/(1−ρ)     + ε ]
+//! during a daemon restart     each with  L + G  for L, where G is the restart grace period
 //! on a guest                  each with  + P  inside the brackets
 //! reservation, none           D ≥ 0
 //! everything else             never by itself
@@ -113,6 +114,8 @@ pub enum Lack {
 pub enum Counted {
     /// The lease (L).
     Lease,
+    /// The grace period of a daemon restart (G).
+    RestartGrace,
     /// A watchdog's time-out with its granularity (W+δ).
     Watchdog,
     /// `assume_below` (X).
@@ -168,6 +171,18 @@ impl Bound {
         let figures = settings.figures();
         let resources = needs.iter().map(|need| of_resource(figures, means, need)).collect();
         Self { resources, drift_ppm: figures.drift_ppm }
+    }
+
+    /// The bound of the same copy if its deadlines may exceed the lease by `grace`.
+    #[must_use]
+    pub fn with_restart_grace(mut self, grace: Duration) -> Self {
+        for resource in &mut self.resources {
+            if let Some(lease) = resource.terms.iter().find(|term| term.counted == Counted::Lease) {
+                resource.terms.push(Term { counted: Counted::RestartGrace, span: grace, ..*lease });
+                resource.wait = Wait::For(sum(&resource.terms, self.drift_ppm));
+            }
+        }
+        self
     }
 
     /// How long the group waits.

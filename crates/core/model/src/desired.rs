@@ -14,6 +14,7 @@ mod places;
 mod placing;
 mod policy;
 mod rule;
+mod storage_access;
 
 pub use device::device_path;
 pub use exclusive_things::{ExclusiveThing, plain_path};
@@ -27,6 +28,7 @@ pub use placing::{
 };
 pub use policy::{InvalidStallPolicy, Profile, StallPolicy, WhenNoneReady, parse_duration};
 pub use rule::{Condition, Date, Day, Effect, InvalidCondition, InvalidDate, Rule, When};
+pub use storage_access::{StorageAccess, UnsafeGate, programs_of_command};
 
 use crate::{AbsolutePath, FailureDomain, GroupName, NodeName, TypeName};
 use serde::{Deserialize, Serialize};

@@ -53,7 +53,7 @@ pub use event::EventRecord;
 pub use fencing::{BootRecord, FenceDeviceCheck, FenceDeviceRecord, FencingChange, FencingRecord};
 pub use group::{
     CopyRecord, CopyStage, FailureRecord, FormerResource, GateKind, GroupRecord, NeedRecord, NodeIntent,
-    NodeMeans, WatchdogRecord,
+    NodeMeans, RestartGrace, WatchdogRecord,
 };
 pub use guard::{GuardDeed, GuardNote, GuardPolicy, Permit, Permits};
 pub use heartbeat::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};

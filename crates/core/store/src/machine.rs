@@ -24,8 +24,10 @@ mod credentials;
 mod fencing;
 mod form;
 mod members;
+mod needs;
 mod ownership;
 mod recent;
+mod restart_grace;
 mod rollouts;
 mod tokens;
 mod vote_places;
@@ -164,7 +166,12 @@ fn decide(state: &mut ClusterState, asked: Asked, command: &Command) -> Verdict 
         }
         Command::OwnAll { owners } => ownership::own_all(state, &asked, owners),
         Command::Release { node, copies } => ownership::release(state, asked.at, *node, copies),
-        Command::Revoke { node, copies } => ownership::revoke(state, *node, copies),
+        Command::Revoke { node, copies } => ownership::revoke(state, asked.at, *node, copies),
+        Command::ConfirmConfiguration { node, copies, as_of } => needs::confirm(state, *node, copies, *as_of),
+        Command::BeginRestartGrace { node, incarnation, copies } => {
+            Ok(restart_grace::begin(state, asked.at, *node, *incarnation, copies))
+        }
+        Command::EndRestartGrace { node, groups } => Ok(restart_grace::end(state, *node, groups)),
         Command::SetPrimary { group, node, generation, primary } => {
             ownership::set_primary(state, group, *node, *generation, *primary)
         }

@@ -70,14 +70,16 @@ pub fn load_identity(node: &Arc<Node>) {
 
 /// Stops in order: another leads, everything is on disk, the socket is gone.
 pub async fn stop(node: &Arc<Node>, reason: &str) {
-    running::leaving::leave(node).await;
+    let left = running::leaving::leave(node).await;
     running::watchdog::end(node).await;
     node.ends.store(true, std::sync::atomic::Ordering::Relaxed);
     if node.quorum().leader.is_some_and(|leader| Some(leader) == node.id()) {
         node.hand_over("its daemon stops").await;
     }
     running::leaving::give_up_vote(node).await;
-    node.monitors.stop().await;
+    if left == running::leaving::Left::Nothing {
+        node.monitors.stop().await;
+    }
     engine::stop(node).await;
     // Without a database there are no leases any more: nothing is opened after this.
     running::gates::dismiss_keeper(node);

@@ -6,6 +6,8 @@
 //! database) goes on beside it, and its end is news again.
 //!
 //! * `agents`: what agents ask of the cluster, and note for it.
+//! * `alarms`: settings that cannot protect their resources.
+//! * `units`: the cgroups in which systemd services are gated.
 //! * `gates`: the lease gate of this node, and `keeper`: who holds it while there is no daemon.
 //! * `reporting`: telling the leader what runs here.
 //! * `restarts`: the pause of a node that is restarted again and again.
@@ -19,6 +21,7 @@
 //! * `awake`: the machine is asked not to sleep.
 
 pub mod agents;
+pub mod alarms;
 pub mod awake;
 pub mod gates;
 mod keeper;
@@ -31,6 +34,7 @@ mod restarts;
 mod start_notes;
 mod storage;
 pub mod strays;
+mod units;
 pub mod watchdog;
 
 use crate::config::Config;
@@ -38,14 +42,14 @@ use crate::leading::fencing::target::{FenceTarget, unfence};
 use crate::leases::renewal as lease;
 use crate::node::Node;
 use api::Problem;
-use execution::{Clock, Effect, FailureSeen, Order, Report, Runner};
+use execution::{Clock, Effect, FailureSeen, Notice, Order, Report, Runner};
 use gates::Gates;
 use lifetimes::Lifetimes;
 use model::stored::{Actor, ClusterState, Command, NodeMeans, Outcome, Proposal};
 use model::{GroupName, Incarnation, Moment, NodeId, RequestId, Revision};
 use monitor_supervisor::Change;
 use node_data::clock;
-use resource_api::Verb;
+use resource_api::{ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -209,7 +213,7 @@ fn begin(node: &Arc<Node>, id: NodeId) {
     let mut inner = node.running.lock();
     if inner.runner.is_none() {
         notes::restore(node);
-        inner.gates.put_cgroups(node.monitors.resources_cgroup());
+        inner.gates.put_cgroups(node.monitors.resources_cgroup(), node.monitors.run_dir());
         inner.gates.open();
         let mut runner = Runner::new(id, node.incarnation(), settings, clock::moment());
         runner.started_before(start_notes::read(node));
@@ -298,21 +302,14 @@ fn carry_out(
         Effect::StrayAddress(id, address) => strays::raise(node, id, address),
         Effect::Watch(id, on) => node.monitors.watch(&id, on),
         Effect::Call { call, id, verb, within, arguments } => {
-            let other = node.clone();
             let takes_away = matches!(verb, Verb::Offline | Verb::Terminate | Verb::Demote);
             let cancelled = takes_away.then(|| gates.lifetimes().cancel_extensions());
+            let node = node.clone();
             let task = tokio::spawn(async move {
                 if let Some(cancelled) = cancelled {
                     cancelled.await;
                 }
-                let unfenced = if verb == Verb::Online { unfence(&other).await } else { Ok(()) };
-                let outcome = match unfenced {
-                    Ok(()) => notify::call(&other, &id, verb, within, arguments).await,
-                    Err(problem) => resource_api::Outcome::failed(resource_api::Failure::Generic, problem),
-                };
-                tracing::debug!(%id, %verb, %outcome, "answered");
-                other.running.lock().calls.remove(&call);
-                with(&other, |runner| runner.outcome(now(), call, &outcome));
+                call_monitor(&node, call, &id, verb, within, arguments).await;
             });
             calls.insert(call, task.abort_handle());
         }
@@ -335,19 +332,65 @@ fn carry_out(
             gates.remove(&targets);
             node.monitors.unlease(&group);
         }
-        Effect::Release(pair) => {
-            let Some(id) = node.id() else { return };
-            let copies = vec![(pair.group, pair.generation)];
-            write_down(node, clock::wall(), Command::Release { node: id, copies }, |_| {});
+        Effect::StopOrder { group, until, stops } => node.monitors.lease(&group, until, &stops),
+        Effect::RemoveGates(targets) => gates.remove(&targets),
+        Effect::Release(pair) => release(node, pair),
+        Effect::Record(group, failure) => record_failure(node, group, failure),
+        Effect::Propose(command) => propose_once(node, command),
+        Effect::Notify(notice) => raise(node, notice),
+    }
+}
+
+async fn call_monitor(
+    node: &Arc<Node>,
+    call: u64,
+    id: &ResourceId,
+    verb: Verb,
+    within: Duration,
+    arguments: BTreeMap<String, String>,
+) {
+    let unfenced = if verb == Verb::Online { unfence(node).await } else { Ok(()) };
+    let outcome = match unfenced {
+        Ok(()) => notify::call(node, id, verb, within, arguments).await,
+        Err(problem) => resource_api::Outcome::failed(resource_api::Failure::Generic, problem),
+    };
+    tracing::debug!(%id, %verb, %outcome, "answered");
+    node.running.lock().calls.remove(&call);
+    with(node, |runner| runner.outcome(now(), call, &outcome));
+}
+
+fn release(node: &Arc<Node>, pair: ::lease::Pair) {
+    let Some(id) = node.id() else { return };
+    let copies = vec![(pair.group, pair.generation)];
+    write_down(node, clock::wall(), Command::Release { node: id, copies }, |_| {});
+}
+
+fn record_failure(node: &Arc<Node>, group: GroupName, failure: FailureSeen) {
+    let Some(id) = node.id() else { return };
+    let FailureSeen { resource, at, at_start, reason } = failure.clone();
+    let command = Command::RecordFailure { group: group.clone(), resource, node: id, at_start, reason };
+    write_down(node, at, command, move |node| {
+        with(node, |runner| runner.recorded(&group, &failure));
+    });
+}
+
+fn propose_once(node: &Arc<Node>, command: Command) {
+    let node = node.clone();
+    tokio::spawn(async move {
+        if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
+            tracing::debug!(%problem, "a record of this node was not updated; the runner proposes it again");
         }
-        Effect::Record(group, failure) => {
-            let Some(id) = node.id() else { return };
-            let FailureSeen { resource, at, at_start, reason } = failure.clone();
-            let command =
-                Command::RecordFailure { group: group.clone(), resource, node: id, at_start, reason };
-            write_down(node, at, command, move |node| {
-                with(node, |runner| runner.recorded(&group, &failure));
-            });
+    });
+}
+
+fn raise(node: &Node, notice: Notice) {
+    match notice {
+        Notice::Restarting(ResourceId { group, resource }, reason) => {
+            node.log.raise(events::ResourceRestarting { group, resource, reason });
+        }
+        Notice::LeaseExpired(group) => node.log.raise(events::GroupLeaseExpired { group }),
+        Notice::StoppedWithoutDaemon(ResourceId { group, resource }) => {
+            node.log.raise(events::ResourceStoppedWithoutDaemon { group, resource });
         }
     }
 }

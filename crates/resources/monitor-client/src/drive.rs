@@ -9,6 +9,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -83,14 +84,30 @@ pub(crate) async fn begin(
     }
     let (child, printed) = (spawned.child, spawned.printed);
     tokio::spawn(async move {
+        let mut process = Process { child: Some(child), inner: inner.clone() };
+        let Some(child) = &mut process.child else { return };
         let how = live(child, reader, &inner).await;
         inner.end(how, printed.last_lines().await);
     });
     Ok(())
 }
 
+/// The process of a monitor. Dropping it kills the process, unless the monitor is detached.
+struct Process {
+    child: Option<Child>,
+    inner: Arc<Inner>,
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if self.inner.is_detached.load(Ordering::Relaxed) {
+            std::mem::forget(self.child.take());
+        }
+    }
+}
+
 /// Until its end, and how that came.
-async fn live(mut child: Child, mut reader: Reader, inner: &Inner) -> String {
+async fn live(child: &mut Child, mut reader: Reader, inner: &Inner) -> String {
     let how = tokio::select! {
         how = listen(&mut reader, inner) => how,
         how = watch(inner) => Some(how),
@@ -103,9 +120,9 @@ async fn live(mut child: Child, mut reader: Reader, inner: &Inner) -> String {
     };
     let how = match how {
         Some(how) => how,
-        None => how_ended(&mut child).await,
+        None => how_ended(child).await,
     };
-    end(&mut child).await;
+    end(child).await;
     how
 }
 

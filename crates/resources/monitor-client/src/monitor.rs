@@ -9,6 +9,7 @@ use resource_api::message::{Hello, Place, TypeStanding};
 use resource_api::{Cluster, Failure, Instance, Note, Outcome, ResourceId, ToMonitor, TypeDescription, Verb};
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -32,6 +33,8 @@ pub(crate) struct Inner {
     pub(crate) condemned: watch::Sender<Option<String>>,
     pub(crate) ended: watch::Sender<Option<Arc<End>>>,
     pub(crate) pongs: watch::Sender<u64>,
+    /// It is not killed when the runtime shuts down.
+    pub(crate) is_detached: AtomicBool,
 }
 
 impl Inner {
@@ -44,6 +47,7 @@ impl Inner {
             condemned: watch::Sender::new(None),
             ended: watch::Sender::new(None),
             pongs: watch::Sender::new(0),
+            is_detached: AtomicBool::new(false),
         })
     }
 
@@ -227,6 +231,16 @@ impl Monitor {
     /// Kills it; `how` is what its end is told as. What runs goes on running.
     pub fn kill(&self, how: String) {
         self.0.condemned.send_if_modified(|known| known.is_none() && known.replace(how).is_none());
+    }
+
+    /// Lets it outlive this process, so that it enforces its deadlines. Returns once it has read all earlier messages.
+    ///
+    /// # Errors
+    /// It has exited, or did not respond within `limit`.
+    pub async fn detach(&self, limit: Duration) -> Result<(), Lost> {
+        self.0.is_detached.store(true, Ordering::Relaxed);
+        // It reads its messages in order, so any response will do.
+        self.types(limit).await.map(drop)
     }
 
     /// Asks it to end, and kills it if it does not within this. What runs goes on running.

@@ -351,6 +351,15 @@ impl Monitors {
         monitors.iter().map(monitor_client::Monitor::pid).collect()
     }
 
+    /// Lets the monitor that enforces deadlines outlive this process. Use it instead of [`Self::stop`].
+    ///
+    /// # Errors
+    /// That monitor does not run or respond, so it may not know the latest deadlines.
+    pub async fn detach(&self) -> Result<(), String> {
+        let monitor = self.0.built_in.monitor(LIST_MAX).await?;
+        monitor.detach(LIST_MAX).await.map_err(|lost| lost.to_string())
+    }
+
     /// Asks all monitors to end, and waits for that. What runs goes on running.
     pub async fn stop(&self) {
         let plugins = self.registered().slots();

@@ -8,7 +8,8 @@
 //! If the daemon ends while there are deadlines, this process stays until the last of them. A daemon that is
 //! back before has a monitor of its own, which is told the deadlines from the first grant on; it writes down
 //! that it guards a group (`guards/GROUP` in the folder of monitors: who, by process and start time), and its
-//! predecessor, which looks there before it stops anything, leaves that group to it.
+//! predecessor, which looks there before it stops anything, leaves that group to it. A
+//! successor that finds the group stopped writes `closed` there instead.
 //!
 //! Deliberately absent: gates. The kernel closes those by itself.
 
@@ -24,6 +25,9 @@ pub(crate) const LOOK: Duration = Duration::from_millis(100);
 /// How long all of a group may take to stop in order once its lease has ended. Whoever takes it over waits
 /// for less than a second beyond the lease; what is orderly and takes longer comes too late to be.
 pub(crate) const IN_ORDER: Duration = Duration::from_millis(500);
+
+/// In a guard file: a later daemon has confirmed that the group is stopped.
+const CLOSED: &str = "closed";
 
 /// Until when groups may run.
 #[derive(Debug)]
@@ -75,6 +79,9 @@ impl Deadlines {
         let file = self.folder.join(group.as_str());
         if self.is_mine(&file) {
             let _ = std::fs::remove_file(file);
+        } else if file.exists() {
+            // If this fails, a predecessor stops the group once more.
+            let _ = std::fs::write(file, CLOSED);
         }
     }
 
@@ -102,17 +109,23 @@ impl Deadlines {
     /// For one whose daemon is gone: as [`Self::pass`], without what a successor guards; what is named is
     /// forgotten here.
     pub(crate) fn pass_as_orphan(&mut self) -> Vec<Passed> {
+        // Not only at the deadline: after a restart grace period, the successor may be long done with the group.
+        let taken: Vec<GroupName> =
+            self.groups.keys().filter(|group| self.has_successor(group)).cloned().collect();
+        for group in taken {
+            self.groups.remove(&group);
+        }
         let passed = self.pass();
         self.groups.retain(|_, deadline| !deadline.passed);
-        passed.into_iter().filter(|(group, _)| !self.has_successor(group)).collect()
+        passed
     }
 
-    /// Whether another monitor, which lives, has written down that it guards the group.
+    /// Whether another monitor, which lives, has written down that it guards the group, or has closed it.
     fn has_successor(&self, group: &GroupName) -> bool {
         let file = self.folder.join(group.as_str());
         let Ok(guard) = std::fs::read_to_string(&file) else { return false };
         let pid = guard.split(' ').next().and_then(|pid| pid.parse().ok());
-        guard != self.me && pid.is_some_and(|pid| identity(pid) == guard)
+        guard == CLOSED || (guard != self.me && pid.is_some_and(|pid| identity(pid) == guard))
     }
 
     fn is_mine(&self, file: &Path) -> bool {
@@ -174,5 +187,15 @@ mod tests {
         sleeper.wait().unwrap();
         assert_eq!(stopped, [group("abandoned"), group("kept")]);
         assert!(orphan.is_empty());
+    }
+
+    #[test]
+    fn an_orphan_gives_up_a_group_that_its_successor_has_closed_before_the_deadline() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut orphan = Deadlines::new(dir.path());
+        orphan.lease(group("a"), u64::MAX, Vec::new());
+        assert!(orphan.pass_as_orphan().is_empty() && !orphan.is_empty());
+        Deadlines { me: "successor".to_owned(), ..Deadlines::new(dir.path()) }.closed(&group("a"));
+        assert!(orphan.pass_as_orphan().is_empty() && orphan.is_empty());
     }
 }

@@ -10,6 +10,7 @@
 //! * [`outcome`]: what became of it.
 //! * [`instance`]: a resource as a monitor knows it.
 //! * [`notes`]: what agents note for the cluster; [`cluster`]: what they may ask about it.
+//! * [`unit_note`]: what the monitor found out about a systemd service, for its lease gate.
 //! * [`latest`]: the queue in which what either side has not heard yet waits, bounded.
 //! * [`metadata`]: a type as it describes itself; [`check`]: given parameters against that.
 //! * [`abi`]: the C side of native plug-ins, the mirror of `include/steadfast_plugin.h`.
@@ -27,6 +28,7 @@ pub mod message;
 pub mod metadata;
 pub mod notes;
 pub mod outcome;
+pub mod unit_note;
 pub mod verb;
 
 pub use check::ParameterProblem;

@@ -36,7 +36,7 @@ pub struct ResourceWait {
 /// A part of a wait.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitTerm {
-    /// `lease`, `watchdog`, `stall`, `pause` or `in-flight`.
+    /// `lease`, `restart-grace`, `watchdog`, `stall`, `pause` or `in-flight`.
     pub name: String,
     /// How often it counts.
     pub times: u32,

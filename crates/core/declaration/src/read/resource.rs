@@ -85,6 +85,13 @@ fn warn_of_two_copies(section: &Section<'_>, kind: &TypeName, findings: &mut Fin
     }
 }
 
+/// Warns if a resource that writes to disks has `exclusive = "gate"`. It is no error, because earlier versions accepted it.
+fn warn_of_unsafe_gate(section: &Section<'_>, spec: Option<&ResourceSpec>, findings: &mut Findings<'_>) {
+    if let Some((problem, value)) = spec.and_then(ResourceSpec::unsafe_gate).zip(section.get("exclusive")) {
+        findings.warning(&value.span(), format!("RISK OF DATA CORRUPTION in {}: {problem}", section.what));
+    }
+}
+
 fn resource(
     section: &Section<'_>,
     registered: &Registered<'_>,
@@ -130,6 +137,7 @@ fn resource(
         parameters: parameters.iter().flatten().map(|(key, at)| (key.clone(), at.value.clone())).collect(),
         kind,
     });
+    warn_of_unsafe_gate(section, spec.as_ref(), findings);
     let parameters: Parameters = parameters.unwrap_or_default();
     PlacedResource { span: section.span.clone(), name, depends_on, care, parameters, agent, spec }
 }

@@ -245,6 +245,72 @@ catalogue! {
              give its resource `exclusive = \"gate\"` in the cluster's file, or unmount the storage. A watchdog protects \
              every service.";
 
+    20940 GateUnsafeForStorage "GATE_UNSAFE_FOR_STORAGE" Critical {
+        /// the group
+        group: GroupName,
+        /// the resource
+        resource: ResourceName,
+        /// the risk and its remedy
+        problem: String,
+    } => "The configuration of {group}/{resource} is unsafe: {problem}."
+    cause: "The resource writes to disks and has `exclusive = \"gate\"`. A lease gate drops only network packets, so a \
+            stalled node can still write after another node has started the group.",
+    remedy: "Remove `exclusive = \"gate\"` from the resource and run `steadfast apply`; this restarts nothing. For automatic \
+             failover, configure a fence device (`fence` in `[[node]]`) or a watchdog (`watchdog` in steadfast.toml).";
+
+    20941 ResourceRestarting "RESOURCE_RESTARTING" Warning {
+        /// the group
+        group: GroupName,
+        /// the resource
+        resource: ResourceName,
+        /// why it was stopped
+        reason: String,
+    } => "Resource {group}/{resource} is being restarted on this node: {reason}."
+    cause: "The resource failed, its parameters changed, a dependency was restarted, it was found on several nodes, or an \
+            administrator ran `steadfast resource restart`.",
+    remedy: "No action is needed if the restart was intended. `steadfast events --id 1069` lists failures, and \
+             `steadfast plan --history` lists the plans.";
+
+    20942 GroupLeaseExpired "GROUP_LEASE_EXPIRED" Warning {
+        /// the group
+        group: GroupName,
+    } => "Group {group} is being stopped on this node, because its lease expired or its ownership was revoked."
+    cause: "The node lost the leader or the quorum, stalled, or had no running daemon for longer than the lease.",
+    remedy: "The cluster starts the group again, unless it is in maintenance mode: then run `steadfast maintenance off`. \
+             `steadfast status` shows its state.";
+
+    20943 ResourceStoppedWithoutDaemon "RESOURCE_STOPPED_WITHOUT_DAEMON" Warning {
+        /// the group
+        group: GroupName,
+        /// the resource
+        resource: ResourceName,
+    } => "Resource {group}/{resource} stopped while no daemon was running on this node."
+    cause: "The daemon was down for longer than the lease or the restart grace period, so the resource monitor stopped the \
+            resource. Or the resource exited in that time.",
+    remedy: "The cluster starts the group again, unless it is in maintenance mode: then run `steadfast maintenance off`. \
+             `journalctl -u steadfast` shows why the daemon was down.";
+
+    20944 GroupsLeftRunning "GROUPS_LEFT_RUNNING" Warning {
+        /// the groups
+        groups: String,
+        /// the grace period in seconds
+        grace_s: u64,
+    } => "The daemon exits and leaves groups in maintenance mode running for at most {grace_s} s: {groups}."
+    cause: "The daemon was stopped or restarted while these groups were in maintenance mode.",
+    remedy: "No action is needed for a restart. Otherwise run `systemctl start steadfast` within the grace period; after it, \
+             the resource monitor stops the groups.";
+
+    20945 GroupsNotLeftRunning "GROUPS_NOT_LEFT_RUNNING" Warning {
+        /// the groups
+        groups: String,
+        /// why they cannot keep running
+        reason: String,
+    } => "The daemon stops groups that are in maintenance mode before it exits: {groups}. Reason: {reason}."
+    cause: "A group can outlast its daemon only after the cluster has recorded that. This needs a quorum and protocol 3, and \
+            the machine must not be shutting down.",
+    remedy: "The groups stay offline until `steadfast maintenance off`. If the cluster uses an older protocol, run \
+             `steadfast cluster upgrade` before the next restart.";
+
     20916 NodePausedAfterRestarts "NODE_PAUSED_AFTER_RESTARTS" Error {
         /// which node
         node: NodeName,

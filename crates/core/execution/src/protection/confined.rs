@@ -4,7 +4,7 @@
 //! program starts for the resource, such as a container or a login session, because that one is in another cgroup.
 //! `exclusive = "gate"` in the file says that there is none.
 
-use model::desired::{ResourceSpec, Value};
+use model::desired::{ResourceSpec, Value, programs_of_command};
 use std::fmt;
 
 /// Agents whose processes all stay in their cgroup. `cargo xtask agents` runs each of them and looks. An agent that calls
@@ -71,8 +71,14 @@ pub enum GateGap {
     Unknown,
     /// The file demands that its processes have ended.
     Declared,
-    /// Its unit runs outside the slice that has a gate.
+    /// Its unit runs outside the cgroups that have a gate.
     Unit,
+    /// A socket unit starts it, so its listening socket belongs to systemd's cgroup.
+    Socket,
+    /// It writes to disks outside its own processes.
+    DiskWrites,
+    /// Its node may still run it as an earlier configuration defined it.
+    Outdated,
     /// Other machines can write to the same storage, in words.
     Storage(String),
 }
@@ -86,6 +92,11 @@ impl fmt::Display for GateGap {
             Self::Unknown => f.write_str("its gate may not cover all that it starts"),
             Self::Declared => f.write_str("`exclusive = \"process\"` demands that its processes have ended"),
             Self::Unit => f.write_str("its unit has not been seen behind its gate yet"),
+            Self::Socket => {
+                f.write_str("a systemd socket starts it, and its gate does not cover that socket")
+            }
+            Self::DiskWrites => f.write_str("a gate does not stop its disk writes"),
+            Self::Outdated => f.write_str("its node may still run it with the previous configuration"),
             Self::Storage(why) => f.write_str(why),
         }
     }
@@ -97,6 +108,14 @@ pub fn gate_gap(spec: &ResourceSpec) -> Option<GateGap> {
     if !spec.policy.default_exclusive {
         return Some(GateGap::Declared);
     }
+    let disk_writes = spec.storage_access().map(|_| GateGap::DiskWrites);
+    match gap_of_type(spec) {
+        Some(GateGap::Unknown) => disk_writes.or(Some(GateGap::Unknown)),
+        gap => gap.or(disk_writes),
+    }
+}
+
+fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
     match spec.kind.as_str() {
         "process" => match spec.parameters.get("command") {
             Some(Value::List(command)) => gap_of_command(command),
@@ -117,11 +136,8 @@ pub fn gate_gap(spec: &ResourceSpec) -> Option<GateGap> {
 }
 
 fn gap_of_command(command: &[String]) -> Option<GateGap> {
-    // The arguments too: `sh -c "docker run …"`, `env LANG=C su …`.
-    let is_separator = |c: char| c.is_whitespace() || ";|&()`'\"$={}".contains(c);
-    let words = command.iter().flat_map(|argument| argument.split(is_separator));
-    let mut programs = words.map(|word| word.rsplit('/').next().unwrap_or(word));
-    let launcher = programs.find(|program| program.starts_with("qemu-system") || LAUNCHERS.contains(program));
+    let is_launcher = |program: &&str| program.starts_with("qemu-system") || LAUNCHERS.contains(program);
+    let launcher = programs_of_command(command).find(is_launcher);
     launcher.map(|program| GateGap::Launcher(program.to_owned()))
 }
 

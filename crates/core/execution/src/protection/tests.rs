@@ -13,7 +13,7 @@ fn settings(pause: Option<Duration>) -> Settings {
 }
 
 fn demand(exclusive: Exclusive, gate: GateOf) -> Demand {
-    Demand { resource: "r".parse().unwrap(), exclusive, gate, gap: None }
+    Demand { resource: "r".parse().unwrap(), exclusive, gate, gap: None, writes_to_disks: false }
 }
 
 fn wait_of(settings: &Settings, means: &NodeMeans, demand: Demand) -> Option<u64> {
@@ -96,4 +96,120 @@ fn a_program_is_taken_over_after_its_lease_where_no_storage_is_shared() {
     never([own(), None], true, "n2 has not reported its storage yet");
     let nfs = StorageReach { shared: ["/srv (nfs4)".to_owned()].into(), ..StorageReach::default() };
     never([Some(nfs), own()], true, "other machines can write to /srv (nfs4) too");
+}
+
+/// A resource `r` of the group `web`. `exclusive` is empty for the default.
+fn resource(kind: &str, exclusive: &str) -> ResourceSpec {
+    let is_default = exclusive.is_empty();
+    let json = serde_json::json!({
+        "name": "r", "type": kind, "exclusive": if is_default { "process" } else { exclusive },
+        "policy": {"default_exclusive": is_default}, "parameters": {"command": ["/usr/bin/shop"]},
+    });
+    serde_json::from_value(json).unwrap()
+}
+
+/// A cluster of one node with all gates, which owns `web` with this resource.
+fn running(spec: &ResourceSpec) -> ClusterState {
+    let time = "2026-01-01T00:00:00.000Z";
+    let means = serde_json::json!({"gate": "bpf", "cgroup_gate": true, "storage": {}, "units": []});
+    let copy = serde_json::json!({
+        "generation": 1, "stage": "held", "since": time, "needs": [{"resource": "r", "exclusive": spec.exclusive}],
+    });
+    let json = serde_json::json!({
+        "nodes": {"1": {"name": "n1", "endpoints": [], "certificate": "", "protocol": {"min": 3, "max": 3},
+            "software": "1.0.0", "joined": time, "confirmed": true, "means": means}},
+        "spec": {"groups": [{"name": "web", "resources": [spec]}]},
+        "groups": {"web": {"copies": {"1": copy}}},
+    });
+    serde_json::from_value(json).unwrap()
+}
+
+fn web() -> GroupName {
+    "web".parse().unwrap()
+}
+
+/// The wait in milliseconds and the remedies of that copy.
+fn live(state: &ClusterState) -> (Option<u64>, Vec<Remedy>) {
+    let copy = &state.groups[&web()].copies[&NodeId(1)];
+    let bound =
+        bound(&settings(None), state, NodeId(1), &web(), copy, |_| state.spec.groups[0].resources.first());
+    (wait_ms(bound.wait()), bound.resources[0].shorter.clone())
+}
+
+fn node(state: &mut ClusterState) -> &mut model::stored::NodeRecord {
+    state.nodes.get_mut(&NodeId(1)).unwrap()
+}
+
+#[test]
+fn a_fence_or_watchdog_is_recommended_for_whatever_writes_to_disks() {
+    let agents = ["LVM-activate", "Filesystem", "ZFS", "VirtualDomain", "mdraid", "iSCSITarget", "podman"];
+    let others = ["ocf:linbit:drbd", "physical-disk", "systemd:drbd@r0", "systemd:docker"].map(String::from);
+    for kind in agents.map(|agent| format!("ocf:heartbeat:{agent}")).into_iter().chain(others) {
+        let mut state = running(&resource(&kind, ""));
+        node(&mut state).means.units = Some(["web/r".to_owned()].into());
+        assert_eq!(live(&state), (None, vec![Remedy::FenceOrWatchdog, Remedy::StallPolicy]), "{kind}");
+    }
+}
+
+#[test]
+fn a_gate_is_recommended_for_a_database_only_without_shared_storage_and_disks() {
+    let database = resource("ocf:heartbeat:pgsql", "");
+    let mut state = running(&database);
+    assert_eq!(live(&state).1[0], Remedy::DeclareGate);
+    let demands =
+        [&database, &resource("physical-disk", "")].map(|it| Demand::new(it, it.exclusive, |_| None));
+    let with_disk = bound_on(&settings(None), &node(&mut state).means, demands.into_iter());
+    assert_eq!(with_disk.decisive().unwrap().shorter[0], Remedy::FenceOrWatchdog);
+    node(&mut state).means.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
+    assert_eq!(live(&state).1[0], Remedy::FenceOrWatchdog);
+}
+
+#[test]
+fn a_resource_counts_as_its_former_type_until_its_node_confirms_the_change() {
+    let mut state = running(&resource("process", ""));
+    let spec = resource("physical-disk", "");
+    let former = model::stored::FormerResource { spec, as_of: model::Revision(1), stopped_on: [].into() };
+    state.groups.get_mut(&web()).unwrap().former.push(former);
+    assert_eq!(live(&state).0, None, "the disk may still be mounted");
+    state.groups.get_mut(&web()).unwrap().former[0].stopped_on.insert(NodeId(1));
+    assert_eq!(live(&state).0, Some(1_453));
+}
+
+#[test]
+fn a_lowered_setting_names_the_upgrade_if_the_cluster_cannot_confirm_it() {
+    let mut state = running(&resource("ocf:custom:Cache", ""));
+    std::sync::Arc::make_mut(&mut state.spec).groups[0].resources[0] = resource("ocf:custom:Cache", "gate");
+    assert_eq!(live(&state).1[0], Remedy::Watchdog, "the gate is declared already");
+    node(&mut state).protocol.min = 2;
+    assert_eq!(live(&state).1[0], Remedy::UpgradeProtocol(web()));
+}
+
+#[test]
+fn a_service_outside_its_gate_names_the_restart_unless_that_cannot_help() {
+    for exclusive in ["", "gate"] {
+        let mut state = running(&resource("systemd:haproxy", exclusive));
+        let (wait, remedies) = live(&state);
+        assert!(wait.is_none() && remedies[0].to_string().ends_with("`steadfast resource restart web/r`"));
+        assert!(!remedies.contains(&Remedy::DeclareGate));
+        node(&mut state).means.socket_units.insert("web/r".to_owned());
+        assert_eq!(live(&state).1[0], Remedy::Watchdog);
+        node(&mut state).means = NodeMeans::default();
+        assert_eq!(live(&state).1[0], Remedy::Watchdog, "the node has no gate");
+    }
+}
+
+#[test]
+fn a_restart_grace_period_counts_like_the_lease() {
+    let mut state = running(&resource("ip-address", "gate"));
+    let grace = |generation| RestartGrace {
+        generation: model::Generation(generation),
+        incarnation: model::Incarnation([1; 8]),
+        since: model::Timestamp::default(),
+    };
+    state.groups.get_mut(&web()).unwrap().restart_grace.insert(NodeId(1), grace(2));
+    assert_eq!(live(&state).0, Some(1_453), "it is of another ownership");
+    state.groups.get_mut(&web()).unwrap().restart_grace.insert(NodeId(1), grace(1));
+    assert_eq!(live(&state).0, Some(46_543));
+    node(&mut state).means.gate = Some(GateKind::Nftables);
+    assert_eq!(live(&state).0, Some(93_036));
 }

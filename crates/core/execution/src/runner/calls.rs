@@ -1,12 +1,13 @@
 //! Calls to monitors, and the consequences of their answers.
 
-use super::local::{Local, Phase, Unit, word};
+use super::local::{Phase, Unit, word};
 use super::newcomers::Newcomer;
 use super::obstacles::VALIDATE_WITHIN;
-use super::{AGAIN, Clock, Effect, OFFLINE_WITHIN, ONLINE_WITHIN, Refused, Runner, TERMINATE_WITHIN};
+use super::reconfiguration::settle;
+use super::{AGAIN, Clock, Effect, Notice, OFFLINE_WITHIN, ONLINE_WITHIN, Refused, Runner, TERMINATE_WITHIN};
 use crate::order::{FailureSeen, reason_of_newcomer};
 use lease::Pair;
-use model::desired::{ExclusiveThing, GroupSpec, ResourceSpec};
+use model::desired::{ExclusiveThing, ResourceSpec};
 use model::{GroupName, ResourceName};
 use planner::State;
 use resource_api::outcome::{Role, Verdict};
@@ -19,83 +20,6 @@ use std::time::Duration;
 const REASON_MAX: usize = 300;
 
 impl Runner {
-    /// The file has a group that is not known here, or has it otherwise.
-    pub(super) fn take_up(&mut self, spec: &GroupSpec) {
-        let local = self.groups.entry(spec.name.clone()).or_insert_with(|| Local::new(spec.clone()));
-        local.spec = Some(spec.clone());
-        let mut unknown = Vec::new();
-        for one in &spec.resources {
-            match local.units.get_mut(&one.name) {
-                None => {
-                    let mut unit = Self::new_unit(&mut self.notes, &id(&spec.name, &one.name), one);
-                    unit.newcomer = local.runs_without(&one.name).then(Newcomer::default);
-                    self.effects.push(Effect::Open(unit.instance(&spec.name)));
-                    local.units.insert(one.name.clone(), unit);
-                    unknown.push(one.name.clone());
-                }
-                Some(unit) => {
-                    unit.next = Some(Some(one.clone()));
-                    if unit.is_paused() {
-                        // Nothing of it is here. The leader has it started again.
-                        unit.state = State::Offline;
-                    }
-                    if settle(&spec.name, unit, &mut self.effects) {
-                        unit.newcomer = unit.newcomer.take().map(|_| Newcomer::default());
-                    }
-                }
-            }
-        }
-        for one in &spec.resources {
-            if let Some(unit) = local.units.get_mut(&one.name) {
-                let implied = spec.implied_order(one);
-                unit.after = implied.disks.into_iter().chain(implied.addresses).cloned().collect();
-            }
-        }
-        let gone =
-            local.units.iter_mut().filter(|(name, _)| !spec.resources.iter().any(|one| one.name == **name));
-        for (_, unit) in gone {
-            unit.next = Some(None);
-        }
-        self.sweep(&spec.name);
-        for one in unknown {
-            self.call(&spec.name, &one, Verb::Probe);
-        }
-        self.touch(&spec.name);
-    }
-
-    /// The file has a group no more: what runs of it is stopped, whoever leads.
-    pub(super) fn take_away(&mut self, name: &GroupName) {
-        let Some(local) = self.groups.get_mut(name) else { return };
-        local.spec = None;
-        for unit in local.units.values_mut() {
-            unit.next = Some(None);
-        }
-        if let Some(opened) = &mut local.opened {
-            opened.phase = Phase::Closing;
-            self.wind_down(name);
-        } else {
-            for one in local.next_to_stop() {
-                // It is known here.
-                let _ = self.stop(name, &one);
-            }
-        }
-        self.sweep(name);
-    }
-
-    /// What the file does not know any more, and does not run, is forgotten.
-    fn sweep(&mut self, name: &GroupName) {
-        let Some(local) = self.groups.get_mut(name) else { return };
-        let is_done =
-            |unit: &Unit| unit.next == Some(None) && unit.state == State::Offline && unit.call.is_none();
-        let done: Vec<ResourceName> =
-            local.units.iter().filter(|(_, unit)| is_done(unit)).map(|(name, _)| name.clone()).collect();
-        for one in done {
-            local.units.remove(&one);
-            self.effects.push(Effect::Forget(id(name, &one)));
-        }
-        // Who follows the reports has to hear of it once more: it stays, empty.
-    }
-
     pub(super) fn probe(&mut self, group: &GroupName, one: &ResourceName) -> Result<(), Refused> {
         if self.unit(group, one)?.call.is_none() {
             self.call(group, one, Verb::Probe);
@@ -248,6 +172,9 @@ impl Runner {
         let within = within(&unit.spec, verb);
         let id = id(group, one);
         self.calls.insert(call, (id.clone(), verb));
+        if let Some(reason) = unit.stop_reason.take_if(|_| verb == Verb::Online) {
+            self.effects.push(Effect::Notify(Notice::Restarting(id.clone(), reason)));
+        }
         let mut arguments = BTreeMap::new();
         // Whoever asks the network whether somebody else has an address need not, where it was ours until now.
         if verb == Verb::Online && (unit.has_run || self.following.contains(group)) {
@@ -282,7 +209,9 @@ impl Runner {
     /// # Errors
     /// It does not run here.
     pub fn restart(&mut self, id: &ResourceId) -> Result<(), Refused> {
-        self.running(id)?.state = State::Changed;
+        let unit = self.running(id)?;
+        unit.state = State::Changed;
+        unit.note_stop_reason("an administrator requested it");
         self.touch(&id.group);
         Ok(())
     }
@@ -356,6 +285,7 @@ impl Runner {
             }
             // A machine that shuts down ends its services and this daemon at the same time.
             (State::Online | State::Changed, Verdict::NotRunning) if is_leaving => {
+                unit.note_stop_reason("it exited while the daemon was shutting down");
                 self.effects.push(Effect::Watch(id.clone(), false));
                 self.is_offline(group, one);
             }
@@ -409,7 +339,12 @@ impl Runner {
             Verdict::NotRunning if unit.state.serves() => {
                 self.fail(clock, group, one, false, "it does not run any more".to_owned());
             }
-            Verdict::NotRunning => self.is_offline(group, one),
+            Verdict::NotRunning => {
+                if unit.state == State::Unknown && unit.has_note {
+                    self.effects.push(Effect::Notify(Notice::StoppedWithoutDaemon(id(group, one))));
+                }
+                self.is_offline(group, one);
+            }
             // What cannot be there at all does not run, unless it was started.
             Verdict::Failed { failure } if failure.is_permanent_here() && !unit.has_note => {
                 self.is_offline(group, one);
@@ -439,6 +374,7 @@ impl Runner {
         unit.has_run = true;
         unit.unproven = false;
         unit.newcomer = None;
+        unit.is_added = false;
         unit.forget_obstacle();
         let has_note = unit.has_note;
         self.effects.push(Effect::Watch(id(group, one), true));
@@ -449,11 +385,13 @@ impl Runner {
 
     fn is_offline(&mut self, group: &GroupName, one: &ResourceName) {
         self.note_end(group, one);
+        let gates = self.written_gates(group);
         let Some(local) = self.groups.get_mut(group) else { return };
         let runs_on = local.runs_without(one);
         let Some(unit) = local.units.get_mut(one) else { return };
         unit.state = State::Offline;
         unit.again = None;
+        unit.keeps_gate = false;
         match &unit.obstacle {
             Some(known) => known.cause.text().clone_into(&mut unit.text),
             // Why a resource waits to be started is told until it is.
@@ -467,6 +405,7 @@ impl Runner {
             local.primary = false;
         }
         self.sweep(group);
+        self.remove_unused_gates(group, gates);
     }
 
     /// A resource failed.
@@ -482,6 +421,7 @@ impl Runner {
         let Some(unit) = local.units.get_mut(one) else { return };
         unit.state = State::Failed;
         unit.text.clone_from(&reason);
+        unit.note_stop_reason(&format!("it failed: {reason}"));
         let reason = match unit.newcomer.as_mut().filter(|_| at_start) {
             Some(newcomer) => {
                 newcomer.failed(clock.boot);
@@ -526,37 +466,6 @@ impl Runner {
         let unknown = || Refused::Unknown(format!("{group}/{one}"));
         self.groups.get_mut(group).and_then(|local| local.units.get_mut(one)).ok_or_else(unknown)
     }
-}
-
-/// Takes up what the file says now, where it makes no difference to what runs, or nothing does.
-/// Whether it is started in another way from now on.
-fn settle(group: &GroupName, unit: &mut Unit, effects: &mut Vec<Effect>) -> bool {
-    let Some(Some(next)) = &unit.next else { return false };
-    let is_open = unit.state == State::Unknown && !unit.has_note;
-    if next.runs_like(&unit.spec) || unit.state == State::Offline || is_open {
-        let before = unit.instance(group);
-        unit.spec = next.clone();
-        unit.next = None;
-        if unit.state == State::Changed {
-            unit.state = State::Online;
-        }
-        let now = unit.instance(group);
-        if now != before {
-            effects.push(Effect::Open(now));
-            // What is known of the former parameters says nothing of these.
-            unit.forget_obstacle();
-            unit.text.clear();
-            unit.unproven = true;
-            if unit.state == State::Offline {
-                // So does the answer to a look that has begun.
-                unit.call = None;
-            }
-            return true;
-        }
-    } else if unit.state == State::Online {
-        unit.state = State::Changed;
-    }
-    false
 }
 
 pub(super) fn id(group: &GroupName, resource: &ResourceName) -> ResourceId {

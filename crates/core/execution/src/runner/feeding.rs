@@ -15,7 +15,6 @@ use crate::protection::{Demand, GateGap, needs_watchdog, service_unit, unit_gap}
 use model::desired::ResourceSpec;
 use model::stored::NodeMeans;
 use model::{GroupName, Moment};
-use planner::State;
 use resource_api::ResourceId;
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ impl Runner {
     #[must_use]
     pub fn services_online(&self) -> Vec<(ResourceId, String)> {
         let units = self.groups.iter().flat_map(|(group, local)| {
-            let online = local.units.values().filter(|unit| unit.state == State::Online);
+            let online = local.units.values().filter(|unit| unit.state.serves());
             online.map(move |unit| (group, &unit.spec))
         });
         let service = |(group, spec): (&GroupName, &ResourceSpec)| {

@@ -5,7 +5,7 @@ use crate::protection::{GateOf, gate_of, is_gated};
 use crate::runner::Target;
 use crate::runner::newcomers::Newcomer;
 use crate::runner::obstacles::{Obstacle, Suspect};
-use model::desired::{Exclusive, GroupSpec, ResourceSpec, Value};
+use model::desired::{GroupSpec, ResourceSpec, Value};
 use model::{Generation, GroupName, Moment, ResourceName};
 use planner::State;
 use resource_api::{Checks, Instance, ResourceId, Verb};
@@ -28,6 +28,8 @@ pub(super) struct Local {
     pub(super) failures: Vec<FailureSeen>,
     /// The report's number at its last change.
     pub(super) changed: u64,
+    /// Its resources have changed since the monitors were given the order in which to stop them.
+    pub(super) is_stop_order_outdated: bool,
 }
 
 /// An ownership that is open here: it may have effects.
@@ -76,6 +78,13 @@ pub(super) struct Unit {
     pub(super) obstacle: Option<Obstacle>,
     /// It is new in a group that runs.
     pub(super) newcomer: Option<Newcomer>,
+    /// It was added to a running group and has not run yet, so no running resource uses it.
+    pub(super) is_added: bool,
+    /// It had a gate while it was running. That gate is renewed until the resource stops, even if the configuration no
+    /// longer asks for one: otherwise it would close.
+    pub(super) keeps_gate: bool,
+    /// Why it was stopped, until it is started again in this ownership.
+    pub(super) stop_reason: Option<String>,
     /// The disks and addresses of its group that come before it although the file does not say so.
     pub(super) after: Vec<ResourceName>,
     /// It is being looked at because this address of it is here, although nothing of it runs.
@@ -101,9 +110,23 @@ impl Unit {
             suspect: None,
             obstacle: None,
             newcomer: None,
+            is_added: false,
+            keeps_gate: false,
+            stop_reason: None,
             after: Vec::new(),
             stray: None,
             pause: None,
+        }
+    }
+
+    fn has_gate(&self) -> bool {
+        self.keeps_gate || is_gated(&self.spec)
+    }
+
+    /// Remembers the first reason for which a resource that has run is interrupted.
+    pub(super) fn note_stop_reason(&mut self, reason: &str) {
+        if self.has_run {
+            self.stop_reason.get_or_insert_with(|| reason.to_owned());
         }
     }
 
@@ -143,6 +166,7 @@ impl Local {
             primary: false,
             failures: Vec::new(),
             changed: 0,
+            is_stop_order_outdated: false,
         }
     }
 
@@ -163,15 +187,13 @@ impl Local {
 
     /// Everything that its gates are in front of.
     pub(super) fn targets(&self) -> Vec<Target> {
-        let gated = self.units.values().filter(|unit| is_gated(&unit.spec));
+        let gated = self.units.values().filter(|unit| unit.has_gate());
         gated.filter_map(|unit| target(&self.name, &unit.spec)).collect()
     }
 
     /// The addresses that are up and stay: online, and nothing is asked of their monitor.
     pub(super) fn addresses_up(&self) -> Vec<IpAddr> {
-        let stays = |unit: &&Unit| {
-            unit.spec.exclusive == Exclusive::Gate && unit.state == State::Online && unit.call.is_none()
-        };
+        let stays = |unit: &&Unit| unit.has_gate() && unit.state.serves() && unit.call.is_none();
         let targets = self.units.values().filter(stays).filter_map(|unit| target(&self.name, &unit.spec));
         let address = |target| match target {
             Target::Address(address) => Some(address),
@@ -231,7 +253,8 @@ impl Local {
         let shown =
             self.units.iter().filter(|(_, unit)| unit.state != State::Offline || !unit.text.is_empty());
         let one = |(name, unit): (&ResourceName, &Unit)| {
-            (name.clone(), ResourceReport { state: unit.state, text: unit.text.clone() })
+            let state = if self.recovers_locally(unit) { State::Starting } else { unit.state };
+            (name.clone(), ResourceReport { state, text: unit.text.clone() })
         };
         CopyReport {
             open: self.opened.map(|opened| opened.generation),

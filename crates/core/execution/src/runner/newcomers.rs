@@ -2,9 +2,13 @@
 //!
 //! What runs goes on, whatever becomes of them. Where one does not start, the group is not moved for it: it is tried
 //! again here after pauses, at once when the file changes it or its failures are cleared.
+//!
+//! The planner stops the dependents of a failed resource, and a service depends on every disk of its group. So this node
+//! itself stops an added resource that failed, and reports it as starting meanwhile.
 
 use super::local::{Local, Phase, Unit};
 use super::{Clock, Runner};
+use model::desired::OnFail;
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
 use std::time::Duration;
@@ -53,24 +57,43 @@ impl Local {
     pub(super) fn renew_newcomers(&mut self, found: bool) {
         for unit in self.units.values_mut() {
             unit.newcomer = (found && !unit.state.serves()).then(Newcomer::default);
+            unit.is_added = unit.newcomer.is_some() && !unit.has_note;
         }
+    }
+
+    /// Whether an added resource has failed, and this node stops it without an order.
+    pub(super) fn recovers_locally(&self, unit: &Unit) -> bool {
+        let policy = &unit.spec.policy;
+        unit.is_added
+            && matches!(unit.state, State::Failed | State::Stopping)
+            && unit.next.is_none()
+            && !policy.unmanaged
+            && !matches!(policy.on_fail, OnFail::Ignore | OnFail::Block)
+            && self.opened.is_some_and(|opened| opened.phase == Phase::Open)
     }
 }
 
 impl Runner {
-    /// Starts those whose pause is over.
+    /// Stops added resources that failed, and starts those whose pause is over.
     pub(super) fn try_newcomers(&mut self, clock: Clock) {
-        let mut due = Vec::new();
+        let (mut failed, mut due) = (Vec::new(), Vec::new());
         for (group, local) in &self.groups {
-            if local.opened.is_none_or(|opened| opened.phase != Phase::Open) {
+            if local.opened.is_none_or(|opened| opened.phase != Phase::Open) || self.is_in_maintenance(group)
+            {
                 continue;
             }
             for (one, unit) in &local.units {
                 let is_due = unit.newcomer.as_ref().is_none_or(|newcomer| !newcomer.waits(clock.boot));
-                if unit.is_paused() && is_due {
+                if unit.is_paused() && is_due && unit.next.is_none() {
                     due.push((group.clone(), one.clone()));
+                } else if unit.state == State::Failed && local.recovers_locally(unit) {
+                    failed.push((group.clone(), one.clone()));
                 }
             }
+        }
+        for (group, one) in failed {
+            // It cannot be unknown.
+            let _ = self.stop(&group, &one);
         }
         for (group, one) in due {
             if let Ok(unit) = self.unit(&group, &one) {

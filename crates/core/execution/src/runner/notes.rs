@@ -7,6 +7,7 @@
 use super::calls::id;
 use super::local::{Local, Unit};
 use super::{Effect, Runner};
+use crate::protection::is_gated;
 use model::desired::ResourceSpec;
 use model::{GroupName, ResourceName};
 use resource_api::{ResourceId, Verb};
@@ -25,8 +26,10 @@ impl Runner {
         spec: &ResourceSpec,
     ) -> Unit {
         let Some(noted) = notes.remove(id) else { return Unit::new(spec.clone()) };
-        let next = (noted != *spec).then(|| Some(spec.clone()));
-        Unit { has_note: true, next, ..Unit::new(noted) }
+        if noted.runs_like(spec) {
+            return Unit { has_note: true, keeps_gate: is_gated(&noted), ..Unit::new(spec.clone()) };
+        }
+        Unit { has_note: true, next: Some(Some(spec.clone())), ..Unit::new(noted) }
     }
 
     /// What the file has no more is looked for once it is known what the cluster had when it was started.
@@ -40,6 +43,7 @@ impl Runner {
             let unit = Unit { has_note: true, next: Some(None), ..Unit::new(spec) };
             self.effects.push(Effect::Open(unit.instance(&id.group)));
             local.units.insert(id.resource.clone(), unit);
+            local.is_stop_order_outdated = true;
             self.call(&id.group, &id.resource, Verb::Probe);
         }
     }

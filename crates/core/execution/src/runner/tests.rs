@@ -1,6 +1,8 @@
 //! A node's half in a world that does what it says, when it is told to.
 
+mod maintenance;
 mod notes;
+mod reconfiguration;
 mod recovery;
 
 use super::*;
@@ -23,6 +25,8 @@ struct TestNode {
     /// What its monitors know, and the starts that are written down.
     opened: BTreeMap<ResourceId, Instance>,
     notes: BTreeMap<ResourceId, ResourceSpec>,
+    /// All effects, in order.
+    log: Vec<Effect>,
 }
 
 fn group(name: &str) -> GroupName {
@@ -88,7 +92,16 @@ impl TestNode {
         let clock = Clock { boot: Moment::from_ms(10_000), wall: Timestamp::from_unix_ms(1_000_000) };
         let runner = Runner::new(NodeId(1), Incarnation([1; 8]), settings, clock.boot);
         let (calls, done, kept) = (Vec::new(), Vec::new(), Vec::new());
-        Self { runner, clock, calls, done, kept, opened: BTreeMap::new(), notes: BTreeMap::new() }
+        Self {
+            runner,
+            clock,
+            calls,
+            done,
+            kept,
+            opened: BTreeMap::new(),
+            notes: BTreeMap::new(),
+            log: Vec::new(),
+        }
     }
 
     fn later(&mut self, ms: u64) {
@@ -128,6 +141,7 @@ impl TestNode {
                 return;
             }
             for effect in effects {
+                self.log.push(effect.clone());
                 match effect {
                     Effect::Call { call, id, verb, .. } => self.calls.push((call, id, verb)),
                     Effect::OpenGate { pair, targets, .. } => {
@@ -147,7 +161,7 @@ impl TestNode {
                     Effect::NoteStart(id, spec) => drop(self.notes.insert(id, spec)),
                     Effect::NoteEnd(id) => drop(self.notes.remove(&id)),
                     Effect::StrayAddress(id, address) => self.done.push(format!("{id} has {address}")),
-                    Effect::Forget(_) | Effect::Watch(..) => {}
+                    _ => {}
                 }
             }
         }
@@ -168,7 +182,7 @@ impl TestNode {
             resource: one.map(resource),
             generation: Generation(generation),
             revision: Revision(0),
-            reason: String::new(),
+            reason: "it was ordered".to_owned(),
         };
         let answer = self.runner.order(self.clock, &order);
         self.carry_out();

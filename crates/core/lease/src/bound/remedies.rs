@@ -2,9 +2,10 @@
 
 use super::{Guard, Lack, Means, Need, Protection};
 use model::desired::Exclusive;
+use model::{GroupName, ResourceName};
 
 /// Something that would.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remedy {
     /// eBPF in place of nftables: one lease counts instead of two.
     Ebpf,
@@ -26,6 +27,12 @@ pub enum Remedy {
     Profile,
     /// A fence device: a confirmed fence ends every wait.
     Fence,
+    /// A fence device or a watchdog, for a resource that writes to disks.
+    FenceOrWatchdog,
+    /// A restart of a systemd service that runs outside its gate.
+    RestartResource(GroupName, ResourceName),
+    /// Protocol 3, without which a running copy keeps the protection of its previous configuration.
+    UpgradeProtocol(GroupName),
 }
 
 /// What would make the wait for this shorter, the most first.

@@ -66,6 +66,7 @@ impl fmt::Display for Counted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Lease => "lease",
+            Self::RestartGrace => "restart grace period",
             Self::Watchdog => "watchdog",
             Self::Stall => "assumed stall",
             Self::Pause => "assumed pause",
@@ -81,7 +82,7 @@ impl fmt::Display for Remedy {
             Self::Gate => "a lease gate on its node (CAP_NET_ADMIN, with CAP_BPF, or nftables on Linux 6.9)",
             Self::DeclareGate => {
                 "`exclusive = \"gate\"`, if it affects nothing outside its node but by network traffic of its \
-                 own processes"
+                 own processes, and writes to no shared storage"
             }
             Self::SameData => "`exclusive = \"process\"`, if every node has the same data",
             Self::Watchdog => "an armed watchdog on its node (`watchdog = \"auto\"` in its steadfast.toml)",
@@ -94,6 +95,23 @@ impl fmt::Display for Remedy {
             }
             Self::Profile => "a profile with a shorter lease",
             Self::Fence => "a fence device: a confirmed fence ends every wait",
+            Self::FenceOrWatchdog => {
+                "a fence device (`fence` in `[[node]]`) or an armed watchdog on its node (`watchdog = \"auto\"` in its \
+                 steadfast.toml)"
+            }
+            Self::RestartResource(group, resource) => {
+                return write!(
+                    f,
+                    "a restart, which moves the service behind its gate: `steadfast resource restart {group}/{resource}`"
+                );
+            }
+            Self::UpgradeProtocol(group) => {
+                return write!(
+                    f,
+                    "`steadfast cluster upgrade`, or a restart of the group: `steadfast group offline {group}`, then \
+                     `steadfast group online {group}`"
+                );
+            }
         })
     }
 }

@@ -215,6 +215,32 @@ pub enum Command {
         /// What. Ownerships of another generation are passed over.
         copies: Vec<(GroupName, Generation)>,
     },
+    /// A node runs these copies exactly as configured, so their protection no longer covers earlier configurations.
+    /// Since protocol 3.
+    ConfirmConfiguration {
+        /// The node.
+        node: NodeId,
+        /// The copies. Ownerships of another generation are ignored.
+        copies: Vec<(GroupName, Generation)>,
+        /// The revision that the node has applied. The command is refused if the configuration may have changed since.
+        as_of: Revision,
+    },
+    /// A daemon is about to exit and to leave these copies running: see [`super::RestartGrace`]. Since protocol 3.
+    BeginRestartGrace {
+        /// The node.
+        node: NodeId,
+        /// The daemon that exits.
+        incarnation: Incarnation,
+        /// The copies. Revoked ownerships and those of another generation are ignored.
+        copies: Vec<(GroupName, Generation)>,
+    },
+    /// A restarted daemon has put these groups under its ordinary lease again. Since protocol 3.
+    EndRestartGrace {
+        /// The node.
+        node: NodeId,
+        /// Each group with the daemon that requested its grace period. The grace period of another daemon remains.
+        groups: Vec<(GroupName, Incarnation)>,
+    },
     /// A copy may become the primary, or is none any more.
     SetPrimary {
         /// The group.
@@ -395,6 +421,10 @@ impl Command {
     #[must_use]
     pub fn since_version(&self) -> u32 {
         match self {
+            Self::ConfirmConfiguration { .. }
+            | Self::BeginRestartGrace { .. }
+            | Self::EndRestartGrace { .. } => 3,
+            Self::ReportMeans { means, .. } if !means.socket_units.is_empty() => 3,
             Self::OwnAll { .. }
             | Self::IfUnchanged { .. }
             | Self::EndSessions {}
@@ -430,6 +460,9 @@ impl Command {
             Self::OwnAll { .. } => "give groups to nodes",
             Self::Release { .. } => "release groups",
             Self::Revoke { .. } => "revoke a lost node's groups",
+            Self::ConfirmConfiguration { .. } => "confirm the configuration of running groups",
+            Self::BeginRestartGrace { .. } => "keep groups running during a daemon restart",
+            Self::EndRestartGrace { .. } => "end the grace period of a daemon restart",
             Self::SetPrimary { .. } => "set the primary",
             Self::RecordFailure { .. } => "record a failure",
             Self::SetAttribute { .. } => "set an attribute",

@@ -2,9 +2,10 @@
 
 use super::StorageReach;
 use crate::desired::{Exclusive, ResourceSpec};
-use crate::{Generation, NodeId, ResourceName, Revision, Timestamp};
+use crate::{Generation, Incarnation, NodeId, ResourceName, Revision, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// A group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +41,33 @@ pub struct GroupRecord {
     /// The last owner of a database that keeps its data on its node's own disk. Since protocol 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<NodeId>,
+    /// The copies that keep running while the daemon of their node restarts. Since protocol 3.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub restart_grace: BTreeMap<NodeId, RestartGrace>,
+}
+
+impl GroupRecord {
+    /// The grace period of the copy that `node` owns in `generation`.
+    #[must_use]
+    pub fn restart_grace_of(&self, node: NodeId, generation: Generation) -> Option<&RestartGrace> {
+        self.restart_grace.get(&node).filter(|grace| grace.generation == generation)
+    }
+}
+
+/// Permission for a copy to outlast its node's lease by [`Self::PERIOD`]. A successor waits that much longer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestartGrace {
+    /// The ownership to which it applies.
+    pub generation: Generation,
+    /// The daemon that requested it before it exited.
+    pub incarnation: Incarnation,
+    /// The time of the request.
+    pub since: Timestamp,
+}
+
+impl RestartGrace {
+    /// Part of the protocol: the owner and the leader must use the same value.
+    pub const PERIOD: Duration = Duration::from_secs(45);
 }
 
 /// A resource that may still run as an earlier file had it.
@@ -49,6 +77,9 @@ pub struct FormerResource {
     pub spec: ResourceSpec,
     /// The revision of the file that has it no more, or otherwise.
     pub as_of: Revision,
+    /// The owners that have confirmed that it no longer runs. Since protocol 3.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stopped_on: BTreeSet<NodeId>,
 }
 
 /// An ownership.
@@ -149,6 +180,9 @@ pub struct NodeMeans {
     /// protocol 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub units: Option<BTreeSet<String>>,
+    /// The socket-activated services, as `GROUP/RESOURCE`. No gate can cover them. Since protocol 3.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub socket_units: BTreeSet<String>,
     /// `sbd` runs there, so that `fence_sbd` can switch it off. Since protocol 2.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sbd: bool,

@@ -4,7 +4,7 @@ use super::{Samples, at, node_name};
 use model::desired::{Exclusive, Profile};
 use model::stored::{
     Command, CopyRecord, CopyStage, FailureRecord, FormerResource, GateKind, GroupChange, GroupRecord,
-    NeedRecord, NewOwner, NodeIntent, NodeMeans, Rejection, StorageReach, WatchdogRecord,
+    NeedRecord, NewOwner, NodeIntent, NodeMeans, Rejection, RestartGrace, StorageReach, WatchdogRecord,
 };
 use model::{Generation, GroupName, Incarnation, NodeId, ResourceName, Revision};
 use std::collections::BTreeMap;
@@ -29,16 +29,26 @@ impl Samples for GroupRecord {
             asked: Some(NodeId(2)),
             failures: FailureRecord::samples(),
             failovers: vec![at()],
-            former: FormerResource::samples(),
+            former: vec![FormerResource::samples().remove(0)],
             home: Some(NodeId(1)),
+            restart_grace: BTreeMap::new(),
         };
-        vec![Self::default(), full]
+        let restart_grace = [(NodeId(2), RestartGrace::samples().remove(0))].into();
+        vec![Self::default(), full, Self { restart_grace, ..Self::default() }]
+    }
+}
+
+impl Samples for RestartGrace {
+    fn samples() -> Vec<Self> {
+        vec![Self { generation: Generation(8), incarnation: Incarnation([7; 8]), since: at() }]
     }
 }
 
 impl Samples for FormerResource {
     fn samples() -> Vec<Self> {
-        vec![Self { spec: super::spec().groups[0].resources[0].clone(), as_of: Revision(7) }]
+        let spec = super::spec().groups[0].resources[0].clone();
+        let running = Self { spec, as_of: Revision(7), stopped_on: [].into() };
+        vec![running.clone(), Self { stopped_on: [NodeId(2)].into(), ..running }]
     }
 }
 
@@ -95,6 +105,7 @@ impl Samples for NodeMeans {
             guest: true,
             storage: None,
             units: None,
+            socket_units: [].into(),
         };
         let storage = StorageReach::samples().remove(1);
         let nftables = Self { gate: Some(GateKind::Nftables), ..Self::default() };
@@ -103,6 +114,7 @@ impl Samples for NodeMeans {
             full,
             nftables,
             Self { storage: Some(storage), units: Some(["web/app".to_owned()].into()), ..Self::default() },
+            Self { socket_units: ["web/app".to_owned()].into(), ..Self::default() },
         ]
     }
 }
@@ -159,6 +171,9 @@ pub(super) fn commands() -> Vec<Command> {
         Command::OwnAll { owners: NewOwner::samples() },
         Command::Release { node, copies: copies() },
         Command::Revoke { node, copies: copies() },
+        Command::ConfirmConfiguration { node, copies: copies(), as_of: Revision(7) },
+        Command::BeginRestartGrace { node, incarnation: Incarnation([7; 8]), copies: copies() },
+        Command::EndRestartGrace { node, groups: vec![(group(), Incarnation([7; 8]))] },
         Command::SetPrimary { group: group(), node, generation: Generation(7), primary: true },
         Command::RecordFailure {
             group: group(),

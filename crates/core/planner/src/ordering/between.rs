@@ -24,7 +24,7 @@ pub(super) fn order(
         one_by_one(group, ix, draft);
         for other in &group.prefer_after {
             // A wish that speaks against what is needed is no order, and neither is one that comes late.
-            if rank[*other] < rank[ix] && !is_starting(group, &draft.flows[ix]) {
+            if rank[*other] < rank[ix] && !is_starting(problem, continuity, ix, draft) {
                 if late[ix] || !late[*other] {
                     waits(draft, |flow| &flow.up_first, ix, |flow| &flow.up_last, *other);
                 }
@@ -37,8 +37,7 @@ pub(super) fn order(
             together.iter().copied().filter(|ix| !draft.flows[*ix].up_first.is_empty()).collect();
         // What is starting already goes on first. Whatever it needs is up, so it waits for none of them. What
         // cannot start yet goes last, so that nobody waits for a lease with it.
-        starting
-            .sort_by_key(|ix| (!is_starting(&problem.groups[*ix], &draft.flows[*ix]), late[*ix], rank[*ix]));
+        starting.sort_by_key(|ix| (!is_starting(problem, continuity, *ix, draft), late[*ix], rank[*ix]));
         for pair in starting.windows(2) {
             waits(draft, |flow| &flow.up_first, pair[1], |flow| &flow.up_last, pair[0]);
         }
@@ -83,13 +82,18 @@ fn late(
     late
 }
 
-/// Whether a group is being started already, everywhere where something of it has to start, and nothing of
-/// it has to be stopped before: what it needs is up then.
-fn is_starting(group: &Group<'_>, flow: &Flow) -> bool {
+/// Whether a group is being started already, everywhere where something of it has to start, nothing of
+/// it has to be stopped before, and what it needs is up.
+fn is_starting(problem: &Problem<'_>, continuity: &Continuity, ix: GroupIx, draft: &Draft<'_>) -> bool {
+    let (group, flow) = (&problem.groups[ix], &draft.flows[ix]);
+    let has_needs = |node| {
+        group.start_after.iter().all(|any| any.is_empty() || continuity.goes_on(problem, ix, any, node))
+    };
     let starting = |copy: &crate::problem::Copy<'_>| {
         copy.view.owned && copy.states.values().any(|state| *state == State::Starting)
     };
-    flow.down_first.is_empty() && flow.up_first.iter().all(|(node, _)| group.on(*node).is_some_and(starting))
+    flow.down_first.is_empty()
+        && flow.up_first.iter().all(|(node, _)| group.on(*node).is_some_and(starting) && has_needs(*node))
 }
 
 /// Every step of one group's list waits for every step of another's.

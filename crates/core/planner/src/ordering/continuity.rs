@@ -22,6 +22,8 @@ pub(crate) struct Kept {
     primary: bool,
     /// All of it runs, and nothing of it is stopped.
     pub(super) goes_on: bool,
+    /// Nothing that it runs is stopped, although more may be starting, such as a new resource.
+    is_uninterrupted: bool,
 }
 
 impl Kept {
@@ -56,10 +58,22 @@ impl Continuity {
 
     /// Whether one of these goes on as far as a group, or its copy on that node, needs it.
     pub(super) fn goes_on(&self, problem: &Problem<'_>, group: GroupIx, any: &[Aim], node: NodeIx) -> bool {
+        self.has_enough(problem, group, any, node, |kept| kept.goes_on)
+    }
+
+    /// Whether one of these has as many copies of this quality as a group, or its copy on that node, needs.
+    fn has_enough(
+        &self,
+        problem: &Problem<'_>,
+        group: GroupIx,
+        any: &[Aim],
+        node: NodeIx,
+        qualifies: impl Fn(&Kept) -> bool,
+    ) -> bool {
         any.iter().any(|aim| {
             let alone = is_alone(problem, group, *aim);
             let counts = |kept: &&Kept| {
-                kept.goes_on && (kept.primary || !aim.primary) && (!alone || kept.node == node)
+                qualifies(kept) && (kept.primary || !aim.primary) && (!alone || kept.node == node)
             };
             let min = problem.groups[aim.group].clones.map_or(1, |clones| clones.min.max(1) as usize);
             let needed = if alone || aim.primary { 1 } else { min };
@@ -123,6 +137,7 @@ fn frozen(group: &Group<'_>, copy: &Copy<'_>) -> Kept {
         stopped: IndexVec::new(Vec::new()),
         primary: copy.view.primary,
         goes_on: group.frozen_serves(copy),
+        is_uninterrupted: false,
     }
 }
 
@@ -149,6 +164,7 @@ fn kept(problem: &Problem<'_>, found: &Continuity, ix: GroupIx, copy: &Copy<'_>,
         node: copy.node,
         primary: copy.view.primary && at.primary,
         goes_on: stopped.len() == 0 && copy.states.iter().all(is_well),
+        is_uninterrupted: stopped.len() == 0 && copy.view.owned && copy.states.values().any(|it| it.serves()),
         stopped,
     }
 }
@@ -156,18 +172,40 @@ fn kept(problem: &Problem<'_>, found: &Continuity, ix: GroupIx, copy: &Copy<'_>,
 /// Why the whole copy has to be stopped and started again, if it has.
 fn group_wide(problem: &Problem<'_>, found: &Continuity, ix: GroupIx, copy: &Copy<'_>) -> Option<Because> {
     let group = &problem.groups[ix];
-    let running = |other: &&Copy<'_>| other.stays_up() && is_there(problem.nodes[other.node].standing);
-    let stops_all = match group.spec.policy.found_twice {
-        FoundTwice::ByResources => group.old_defaults || group.has_disk_twice(),
-        other => other == FoundTwice::StopAll,
-    };
-    let twice = !group.is_clone() && stops_all && group.copies.iter().filter(running).count() > 1;
-    if twice {
+    if is_found_twice(problem, group) {
         return Some(Because::FoundTwice);
     }
-    let broken =
-        group.start_after.iter().find(|any| !any.is_empty() && !found.goes_on(problem, ix, any, copy.node));
+    let is_available = |kept: &Kept| kept.goes_on || kept.is_uninterrupted;
+    let mut needed = group.start_after.iter().filter(|any| !any.is_empty());
+    let broken = needed.find(|any| !found.has_enough(problem, ix, any, copy.node, is_available));
     broken.and_then(|any| any.first()).map(|aim| Because::NeedsGroup(aim.group))
+}
+
+/// Whether the group was found on several nodes, and its policy stops all of them.
+///
+/// Every node probes a new resource at the same time. So a resource of unknown state is no evidence, and neither is one
+/// that runs nowhere and has only failed its probe or start.
+fn is_found_twice(problem: &Problem<'_>, group: &Group<'_>) -> bool {
+    if group.is_clone() || group.copies.len() < 2 {
+        return false;
+    }
+    let is_found = |copy: &Copy<'_>, resource: ResourceIx| match copy.states[resource] {
+        State::Offline | State::Unknown => false,
+        State::Failed | State::Stopping => group.copies.iter().any(|other| other.states[resource].serves()),
+        State::Starting | State::Online | State::Changed | State::StopFailed => true,
+    };
+    let has_disk = |copy: &&Copy<'_>| group.resources().any(|(ix, one)| one.is_disk() && is_found(copy, ix));
+    let stops_all = match group.spec.policy.found_twice {
+        FoundTwice::ByResources => group.old_defaults || group.copies.iter().filter(has_disk).count() > 1,
+        other => other == FoundTwice::StopAll,
+    };
+    let runs = |copy: &&Copy<'_>| {
+        let stays = |(ix, state): (ResourceIx, &State)| *state != State::Stopping && is_found(copy, ix);
+        let is_up = |name| copy.view.resources.get(name).is_some_and(|state| state.serves());
+        is_there(problem.nodes[copy.node].standing)
+            && (copy.states.iter().any(stays) || copy.strangers.iter().any(|name| is_up(*name)))
+    };
+    stops_all && group.copies.iter().filter(runs).count() > 1
 }
 
 /// Whatever runs, and has no alternative left that goes on, is stopped too.

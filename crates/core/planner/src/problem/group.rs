@@ -147,13 +147,6 @@ impl<'a> Group<'a> {
         self.resources().filter(|(_, one)| names.contains(&&one.name)).map(|(ix, _)| ix).collect()
     }
 
-    /// Whether more than one node has a disk of it.
-    pub(crate) fn has_disk_twice(&self) -> bool {
-        let has_disk =
-            |copy: &&Copy<'_>| self.resources().any(|(ix, one)| one.is_disk() && copy.states[ix].may_run());
-        self.copies.iter().filter(has_disk).count() > 1
-    }
-
     /// What there is of it on a node.
     pub(crate) fn on(&self, node: NodeIx) -> Option<&Copy<'_>> {
         self.copies.iter().find(|copy| copy.node == node)
@@ -182,12 +175,6 @@ impl Copy<'_> {
     /// Whether anything of it may run.
     pub(crate) fn may_run(&self) -> bool {
         !self.strangers.is_empty() || self.states.values().any(|state| state.may_run())
-    }
-
-    /// Whether anything of it runs that is not being stopped already.
-    pub(crate) fn stays_up(&self) -> bool {
-        let stays = |state: &State| state.may_run() && *state != State::Stopping;
-        !self.strangers.is_empty() || self.states.values().any(stays)
     }
 
     /// Whether the node has it, and nobody knows what of it runs.

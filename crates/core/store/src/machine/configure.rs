@@ -1,11 +1,11 @@
 //! Replacing what the administrator asked for.
 
-use super::{Accepted, Asked, Verdict, ownership};
-use events::ConfigurationApplied;
+use super::{Accepted, Asked, Verdict, needs, ownership};
+use events::{ConfigurationApplied, GateUnsafeForStorage};
 use model::desired::{ClusterSpec, Exclusive, Profile};
 use model::stored::{ClusterState, FormerResource, Rejection};
 use model::{ClusterName, Revision};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A declaration, as proposed.
@@ -39,10 +39,15 @@ pub(super) fn configure(
     if state.speaks(2) {
         note_former_resources(state, &before);
     }
-    ownership::widen_needs(state);
+    needs::widen(state);
     ownership::sweep(state);
     state.declaration = wanted.text.into();
-    Ok(Accepted::changed(ConfigurationApplied { by: asked.by(), summary }))
+    let mut accepted = Accepted::changed(ConfigurationApplied { by: asked.by(), summary });
+    accepted.notices.extend(state.spec.unsafe_gates().map(|(group, resource, problem)| {
+        let (group, resource) = (group.name.clone(), resource.name.clone());
+        GateUnsafeForStorage { group, resource, problem: problem.to_string() }.into()
+    }));
+    Ok(accepted)
 }
 
 /// Notes what groups may still run although the file has it no more, or otherwise: whoever gets one of its disks or
@@ -57,7 +62,7 @@ fn note_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
         for one in old.resources.iter().filter(|one| one.exclusive != Exclusive::None) {
             let now = new.and_then(|new| new.resources.iter().find(|now| now.name == one.name));
             if !now.is_some_and(|now| now.is_same_thing(one)) {
-                record.former.push(FormerResource { spec: one.clone(), as_of });
+                record.former.push(FormerResource { spec: one.clone(), as_of, stopped_on: BTreeSet::new() });
             }
         }
     }

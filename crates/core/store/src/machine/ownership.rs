@@ -4,10 +4,9 @@
 //! other. How long somebody has to wait before he proposes to take over, it does not know: that is the
 //! leader's to count (crate `lease`), on a clock that a database does not have.
 
-use super::{Accepted, Asked, Verdict};
+use super::{Accepted, Asked, Verdict, needs, restart_grace};
 use events::{GroupOwned, NodeConfirmedDown, OwnershipRevoked};
-use model::desired::{ClusterSpec, Exclusive, ResourceSpec};
-use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord, NewOwner, Rejection};
+use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NewOwner, Rejection};
 use model::{Generation, GroupName, Incarnation, NodeId, NodeName, Timestamp};
 use std::collections::BTreeSet;
 
@@ -60,8 +59,7 @@ fn own(state: &mut ClusterState, asked: &Asked, new: &NewOwner) -> Option<GroupO
     let (spec, name) = (state.spec.group(group)?, state.nodes.get(node)?.name.clone());
     let is_clone = spec.policy.clones.is_some();
     let follows = state.groups.get(group).is_some_and(|record| follows(record, asked.at));
-    let need = |one: &ResourceSpec| NeedRecord { resource: one.name.clone(), exclusive: one.exclusive };
-    let needs = spec.resources.iter().map(need).collect();
+    let needs = needs::configured(spec);
     let keeps_data = spec.local_database().is_some() && state.speaks(2);
     let generation = state.last_generation.max(*if_generation).next();
     state.last_generation = generation;
@@ -77,6 +75,7 @@ fn own(state: &mut ClusterState, asked: &Asked, new: &NewOwner) -> Option<GroupO
         CopyRecord { generation, stage: CopyStage::Held, primary: false, needs, since: asked.at, follows };
     record.generation = generation;
     record.copies.insert(*node, copy);
+    restart_grace::remove_stale(record);
     record.home = keeps_data.then_some(*node);
     if *failover {
         record.failovers.push(asked.at);
@@ -122,9 +121,19 @@ pub(super) fn release(
     Ok(Accepted::quietly().owned())
 }
 
-pub(super) fn revoke(state: &mut ClusterState, node: NodeId, copies: &[(GroupName, Generation)]) -> Verdict {
-    let mut revoked = Vec::new();
+pub(super) fn revoke(
+    state: &mut ClusterState,
+    at: Timestamp,
+    node: NodeId,
+    copies: &[(GroupName, Generation)],
+) -> Verdict {
+    let (mut revoked, mut deferred) = (Vec::new(), None);
     for (group, generation) in copies {
+        let record = state.groups.get(group);
+        if record.is_some_and(|record| restart_grace::defers_revocation(record, node, *generation, at)) {
+            deferred = Some(group.clone());
+            continue;
+        }
         let copy = state.groups.get_mut(group).and_then(|record| record.copies.get_mut(&node));
         let held = |copy: &&mut CopyRecord| copy.generation == *generation && copy.stage == CopyStage::Held;
         if let Some(copy) = copy.filter(held) {
@@ -133,7 +142,9 @@ pub(super) fn revoke(state: &mut ClusterState, node: NodeId, copies: &[(GroupNam
         }
     }
     if revoked.is_empty() {
-        return Ok(Accepted::as_it_is());
+        // A refusal makes the leader pause before it asks again.
+        let why = format!("the daemon of node number {node} is restarting");
+        return deferred.map_or(Ok(Accepted::as_it_is()), |group| Err(Rejection::NotOwnable { group, why }));
     }
     let member = state.nodes.get(&node).map(|member| member.name.clone());
     let former = || state.evicted.get(&node).map(|gone| gone.name.clone());
@@ -201,40 +212,10 @@ pub(super) fn confirm_down(
     Ok(if freed.is_empty() { Accepted::changed(told) } else { Accepted::changed(told).owned() })
 }
 
-/// What may run under the ownerships that there are, after the file has changed: what it was, and what it is
-/// now, and of each the stricter.
-pub(super) fn widen_needs(state: &mut ClusterState) {
-    let ClusterState { spec, groups, .. } = state;
-    for (name, record) in groups {
-        for copy in record.copies.values_mut() {
-            widen(copy, spec, name);
-        }
-    }
-}
-
-fn widen(copy: &mut CopyRecord, spec: &ClusterSpec, group: &GroupName) {
-    for one in spec.group(group).into_iter().flat_map(|spec| &spec.resources) {
-        match copy.needs.iter_mut().find(|need| need.resource == one.name) {
-            Some(need) if strictness(one.exclusive) > strictness(need.exclusive) => {
-                need.exclusive = one.exclusive;
-            }
-            Some(_) => {}
-            None => copy.needs.push(NeedRecord { resource: one.name.clone(), exclusive: one.exclusive }),
-        }
-    }
-}
-
-fn strictness(exclusive: Exclusive) -> u8 {
-    match exclusive {
-        Exclusive::None => 0,
-        Exclusive::Gate => 1,
-        Exclusive::Process => 2,
-    }
-}
-
 /// Forgets groups that the file does not have any more and nobody owns. Their generations are below the
 /// last one that was given, so none is given twice.
 pub(super) fn sweep(state: &mut ClusterState) {
     let ClusterState { spec, groups, .. } = state;
     groups.retain(|name, record: &mut GroupRecord| !record.copies.is_empty() || spec.group(name).is_some());
+    groups.values_mut().for_each(restart_grace::remove_stale);
 }

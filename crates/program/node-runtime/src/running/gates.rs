@@ -6,16 +6,15 @@
 use super::keeper::Kept;
 use super::lifetimes::Lifetimes;
 use super::storage::{Storage, with_lost_disks};
+use super::units::Units;
 use crate::node::Node;
 use execution::Target;
 use lease_gate::{Choice, Gate, GateError, Kind, Look, Looker};
 use model::stored::{Actor, ClusterState, Command, GateKind, NodeMeans, StorageReach};
 use model::{Moment, NodeId};
 use node_data::clock;
-use resource_api::ResourceId;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +29,8 @@ pub struct Gates {
     kept: Kept,
     /// Where the processes of a resource are.
     cgroups: Option<PathBuf>,
-    /// Where the slices of systemd are.
-    slices: Option<PathBuf>,
-    /// The services that were seen in their slices.
-    units: BTreeSet<String>,
+    /// The services of systemd, if they can be gated.
+    units: Option<Units>,
     /// This machine is a virtual one.
     guest: bool,
     lifetimes: Lifetimes,
@@ -50,8 +47,7 @@ impl Gates {
             uncovered: Vec::new(),
             kept: Kept::beside(socket),
             cgroups: None,
-            slices: None,
-            units: BTreeSet::new(),
+            units: None,
             guest: lease_gate::is_guest(),
             lifetimes: Lifetimes::default(),
             storage: None,
@@ -64,17 +60,9 @@ impl Gates {
     }
 
     /// Where the cgroups of resources are, if there are any.
-    pub fn put_cgroups(&mut self, folder: Option<PathBuf>) {
-        self.slices = folder.as_deref().and_then(slices_folder);
+    pub fn put_cgroups(&mut self, folder: Option<PathBuf>, run_dir: &Path) {
+        self.units = folder.as_deref().and_then(|cgroup| Units::find(cgroup, run_dir));
         self.cgroups = folder;
-    }
-
-    /// Looks which of these services run in their slices.
-    fn look_for_units(&mut self, services: Vec<(ResourceId, String)>) {
-        let Some(slices) = &self.slices else { return };
-        let covered =
-            services.into_iter().filter(|(id, unit)| slices.join(id.slice_folder()).join(unit).is_dir());
-        self.units = covered.map(|(id, _)| id.to_string()).collect();
     }
 
     /// Opens the gate, or takes over the one that stands.
@@ -126,6 +114,7 @@ impl Gates {
     pub fn means(&self) -> NodeMeans {
         let covered = self.gate.as_ref().filter(|_| self.problems().is_empty());
         let kind = covered.map(Gate::kind);
+        let units = self.units.as_ref().filter(|_| kind == Some(Kind::Bpf));
         NodeMeans {
             sbd: false,
             gate: kind.map(|kind| match kind {
@@ -136,7 +125,8 @@ impl Gates {
             cgroup_gate: kind == Some(Kind::Bpf) && self.cgroups.is_some(),
             watchdog: None, // is no gate, and told by `watchdog`
             storage: self.storage.clone(),
-            units: (kind == Some(Kind::Bpf) && self.slices.is_some()).then(|| self.units.clone()),
+            units: units.map(|units| units.covered.clone()),
+            socket_units: units.map(|units| units.socket_activated.clone()).unwrap_or_default(),
         }
     }
 
@@ -152,6 +142,10 @@ impl Gates {
             }
         }
         for target in targets {
+            if let (Target::Unit(id), Some(units)) = (target, &mut self.units) {
+                // A previous daemon may have gated an adopted cgroup, and that gate is about to close.
+                units.read_note(id);
+            }
             self.set(target, deadline(until)).map_err(|error| error.to_string())?;
         }
         Ok(())
@@ -211,6 +205,12 @@ impl Gates {
         for target in targets {
             let path = self.path(target);
             let Some(gate) = &mut self.gate else { return };
+            if let (Target::Unit(id), Some(units)) = (target, &mut self.units)
+                && let Some(adopted) = units.forget(id).filter(|adopted| adopted.is_gated)
+                && let Err(error) = gate.remove_cgroup(&adopted.cgroup)
+            {
+                tracing::warn!(%error, ?target, "cannot remove the gate of an adopted service");
+            }
             let removed = match (target, path.filter(|_| gate.kind() == Kind::Bpf)) {
                 (Target::Address(address), _) => gate.remove(*address),
                 (Target::Processes(_) | Target::Unit(_), Some(path)) => gate.remove_cgroup(&path),
@@ -226,13 +226,19 @@ impl Gates {
         match target {
             Target::Address(_) => None,
             Target::Processes(id) => Some(self.cgroups.as_ref()?.join(id.file_name())),
-            Target::Unit(id) => Some(self.slices.as_ref()?.join(id.slice_folder())),
+            Target::Unit(id) => Some(self.units.as_ref()?.slice(id)),
         }
     }
 
     fn set(&mut self, target: &Target, deadline_ns: u64) -> Result<(), GateError> {
         let path = self.path(target);
         let Some(gate) = &mut self.gate else { return Ok(()) };
+        if let (Target::Unit(id), Some(units)) = (target, &mut self.units)
+            && let Some(adopted) = units.adopted(id)
+        {
+            // Without this gate the service runs on, and the database shows that it is not covered.
+            adopted.is_gated = gate.set_cgroup(&adopted.cgroup, deadline_ns).is_ok();
+        }
         // The gate of nftables is in front of addresses alone.
         match (target, path.filter(|_| gate.kind() == Kind::Bpf)) {
             (Target::Address(address), _) => gate.set(*address, deadline_ns),
@@ -244,21 +250,6 @@ impl Gates {
             (Target::Processes(_) | Target::Unit(_), None) => Ok(()),
         }
     }
-}
-
-/// The folder in which systemd has its slices, on the file system that a cgroup is in. None without systemd.
-fn slices_folder(cgroup: &Path) -> Option<PathBuf> {
-    let device = std::fs::metadata(cgroup).ok()?.dev();
-    let is_same = |folder: &&Path| std::fs::metadata(folder).is_ok_and(|other| other.dev() == device);
-    let root = cgroup.ancestors().take_while(is_same).last()?;
-    // Process 1 is in a scope beside the slices.
-    let of_init = std::fs::read_to_string("/proc/1/cgroup").ok()?;
-    let of_init = of_init.lines().find_map(|line| line.strip_prefix("0::")?.strip_suffix("/init.scope"))?;
-    let folder = root.join(of_init.trim_start_matches('/'));
-    // Only an attempt tells whether cgroups can be made there. One that cannot be gated would keep its group from starting.
-    let trial = folder.join(format!("steadfast-trial-{}", std::process::id()));
-    let can_be_made = std::fs::create_dir(&trial).and_then(|()| std::fs::remove_dir(&trial)).is_ok();
-    can_be_made.then_some(folder)
 }
 
 /// Between two looks at whether all interfaces are covered.
@@ -289,7 +280,9 @@ pub async fn maintain(node: Arc<Node>) {
         }
         storage.look(&node).await;
         let services = super::with(&node, |runner| runner.services_online());
-        node.running.lock().gates.look_for_units(services.unwrap_or_default());
+        if let Some(units) = &mut node.running.lock().gates.units {
+            units.scan(services.unwrap_or_default());
+        }
         let pause = if report(&node).await { LOOK } else { LOOK_AGAIN };
         tokio::select! {
             () = clock::beat(pause) => {}
@@ -362,10 +355,13 @@ pub fn dismiss_keeper(node: &Node) {
 }
 
 /// Sees to it that the database says what guards this node; whether it does.
-async fn report(node: &Arc<Node>) -> bool {
+pub(super) async fn report(node: &Arc<Node>) -> bool {
     let (Some(id), state, mut means) = (node.id(), node.state(), node.running.means()) else { return false };
     if !state.speaks(2) {
         (means.storage, means.units) = (None, None);
+    }
+    if !state.speaks(3) {
+        means.socket_units.clear();
     }
     let Some(member) = state.nodes.get(&id) else { return false };
     super::with(node, |runner| runner.keeps_its_word(!member.means.promise_more_than(&means)));

@@ -4,14 +4,21 @@
 //! elsewhere moves there, in order, with the gentle stops that a move has. Where nothing comes of that (no
 //! majority, nowhere to go, or it takes too long) the rest is stopped here: nobody must find it running
 //! without anybody who looks after it.
+//!
+//! Groups in maintenance mode neither move nor stop. They keep running for a [`RestartGrace`], in which the next daemon
+//! takes them over.
 
-use super::{now, with};
+use super::{now, watchdog, with};
 use crate::node::Node;
+use model::stored::{Actor, Command, RestartGrace};
+use model::{Generation, GroupName};
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::Standing;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 /// How long a service manager is asked to wait, and so how long leaving may take: a database may need a
 /// minute to stop in order.
@@ -23,28 +30,122 @@ const VOTE: Duration = Duration::from_secs(10);
 /// Without a majority nothing moves; then it is only stopped.
 const STOP: Duration = Duration::from_secs(60);
 
-/// Leaves, or stops what cannot leave. Returns once nothing of the cluster runs here, or the time is up.
-pub async fn leave(node: &Arc<Node>) {
+/// The time in which the restart grace period must be recorded and applied here.
+const GRACE_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time that `systemctl` has to report the state of the system.
+const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+type Copies = BTreeMap<GroupName, Generation>;
+
+/// The groups that the daemon leaves behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Left {
+    /// None, except those that could not be stopped.
+    Nothing,
+    /// Groups in maintenance mode. The monitor stays to enforce their deadlines.
+    GroupsInMaintenance,
+}
+
+/// Moves or stops the groups of this node, except those in maintenance mode.
+pub async fn leave(node: &Arc<Node>) -> Left {
     node.leaves.store(true, Ordering::Relaxed);
     with(node, |runner| runner.leave());
-    if node.running.is_empty() {
-        return;
+    let in_maintenance = || with(node, |runner| runner.open_in_maintenance()).unwrap_or_default();
+    let have_moved =
+        || is_empty_except(node, &in_maintenance()) || !node.quorum().has || everything_stays(node);
+    wait_until(node, LEAVE, have_moved).await;
+    let kept = in_maintenance();
+    stop_all_except(node, &kept).await;
+    if kept.is_empty() {
+        return Left::Nothing;
     }
-    let until = Instant::now() + LEAVE;
-    let mut changes = node.running.changes.subscribe();
-    let left = async {
-        while !node.running.is_empty() && node.quorum().has && !everything_stays(node) {
-            let _ = tokio::time::timeout(Duration::from_millis(100), changes.changed()).await;
+    match leave_running(node, &kept).await {
+        Ok(running) => {
+            let grace_s = RestartGrace::PERIOD.as_secs();
+            node.log.raise(events::GroupsLeftRunning { groups: names(&running), grace_s });
+            Left::GroupsInMaintenance
         }
-    };
-    let _ = timeout_at(until, left).await;
-    with(node, |runner| runner.close_all(now()));
-    let stopped = async {
-        while !node.running.is_empty() {
-            let _ = tokio::time::timeout(Duration::from_millis(100), changes.changed()).await;
+        Err(reason) => {
+            node.log.raise(events::GroupsNotLeftRunning { groups: names(&kept), reason });
+            stop_all_except(node, &Copies::new()).await;
+            Left::Nothing
         }
-    };
-    let _ = timeout_at(Instant::now() + STOP, stopped).await;
+    }
+}
+
+/// Gives these copies a restart grace period, and returns those that have it. The error is the reason why none has.
+async fn leave_running(node: &Arc<Node>, copies: &Copies) -> Result<Copies, String> {
+    if is_system_stopping().await {
+        return Err("the machine is shutting down".to_owned());
+    }
+    let requested = now().boot;
+    let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(node, copies)).await;
+    recorded.map_err(|_| {
+        format!("the cluster did not record the grace period within {GRACE_REQUEST_TIMEOUT:?}")
+    })??;
+    let running = with(node, |runner| runner.extend_for_restart(now(), requested)).unwrap_or_default();
+    if running.is_empty() {
+        return Err("the lease of this node has expired".to_owned());
+    }
+    node.monitors.detach().await?;
+    // If the kernel does not take them in time, the addresses expire early, which is safe.
+    let _ = timeout(GRACE_REQUEST_TIMEOUT, node.running.lifetimes().flush()).await;
+    // A group that could not be stopped still needs the watchdog.
+    if is_empty_except(node, &running) {
+        watchdog::withdraw_for_restart(node).await;
+    }
+    Ok(running)
+}
+
+/// Writes the grace period, and waits until the runner has applied it.
+async fn record_grace(node: &Arc<Node>, copies: &Copies) -> Result<(), String> {
+    let (id, incarnation) = (node.member_id().map_err(|problem| problem.to_string())?, node.incarnation());
+    // The database accepts it only from the daemon that it knows, and this one may have just started.
+    while node.state().speaks(3)
+        && node.state().nodes.get(&id).is_some_and(|it| it.incarnation != Some(incarnation))
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let command =
+        Command::BeginRestartGrace { node: id, incarnation, copies: copies.clone().into_iter().collect() };
+    let written = node.write(Actor::Node(node.name().clone()), command).await;
+    let revision = written.map_err(|problem| problem.to_string())?.revision;
+    wait_until(node, GRACE_REQUEST_TIMEOUT, || node.running.has_applied(revision)).await;
+    Ok(())
+}
+
+/// Whether systemd is shutting the machine down. It would kill what is left running, so a graceful stop is better.
+async fn is_system_stopping() -> bool {
+    if !Path::new("/run/systemd/system").is_dir() {
+        return false;
+    }
+    let mut job = process::Job::new("/bin/systemctl");
+    job.args.push("is-system-running".into());
+    process::run(&job, SYSTEMCTL_TIMEOUT).await.is_ok_and(|ended| ended.output.trim() == "stopping")
+}
+
+async fn stop_all_except(node: &Arc<Node>, kept: &Copies) {
+    with(node, |runner| runner.close_all_except(now(), kept));
+    wait_until(node, STOP, || is_empty_except(node, kept)).await;
+}
+
+fn is_empty_except(node: &Node, kept: &Copies) -> bool {
+    node.running.lock().runner.as_ref().is_none_or(|runner| runner.is_empty_except(kept))
+}
+
+/// Waits until a condition holds, or until the time is up.
+async fn wait_until(node: &Node, limit: Duration, holds: impl Fn() -> bool) {
+    let (mut changes, until) = (node.running.changes.subscribe(), Instant::now() + limit);
+    while !holds() && Instant::now() < until {
+        let _ = timeout(POLL_INTERVAL, changes.changed()).await;
+    }
+}
+
+fn names(copies: &Copies) -> String {
+    copies.keys().map(GroupName::as_str).collect::<Vec<_>>().join(", ")
 }
 
 /// Of two nodes: waits until the change that takes this node's vote is committed. The other node then needs nobody while

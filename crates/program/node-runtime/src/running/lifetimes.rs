@@ -59,6 +59,21 @@ impl Lifetimes {
         }
     }
 
+    /// Waits until the kernel has the lifetimes that are wanted now.
+    pub(super) async fn flush(&self) {
+        let mut passes = self.0.passes.subscribe();
+        let pending = {
+            let state = self.lock();
+            u64::from(state.busy) + u64::from(!state.wanted.is_empty())
+        };
+        let last = *passes.borrow_and_update() + pending;
+        let is_idle = || {
+            let state = self.lock();
+            !state.busy && state.wanted.is_empty()
+        };
+        while *passes.borrow_and_update() < last && !is_idle() && passes.changed().await.is_ok() {}
+    }
+
     fn take(&self) -> BTreeMap<IpAddr, Moment> {
         let mut state = self.lock();
         state.busy = !state.wanted.is_empty();

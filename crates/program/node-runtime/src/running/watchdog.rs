@@ -44,6 +44,9 @@ const SEARCH_AGAIN: Duration = Duration::from_secs(60);
 /// So long after a start it is told what keeps the watchdog from being armed.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// If the database still promises the watchdog after this time, the daemon exits and leaves it armed.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The watchdog, or why there is none.
 pub struct Watchdog {
     is_configured: bool,
@@ -321,6 +324,30 @@ pub async fn end(node: &Arc<Node>) {
     node.running.watchdog.state().ended = true;
     withhold(node);
     release_device(node, config).await;
+}
+
+/// The daemon exits and leaves groups running. If they depend on the watchdog, it is withdrawn from the database and then
+/// disarmed. Otherwise it would reboot the node during the restart grace period.
+pub(super) async fn withdraw_for_restart(node: &Arc<Node>) {
+    let Some(config) = &node.config.watchdog else { return };
+    let is_needed = {
+        let mut state = node.running.watchdog.state();
+        state.ended = true;
+        state.armed.is_some() && state.feeding != Feeding::FOR_EVER
+    };
+    if !is_needed {
+        return;
+    }
+    withhold(node);
+    // The first report writes the withdrawal, and a later one finds it in the database.
+    let withdrawn = async {
+        while !gates::report(node).await {
+            clock::beat(LOOK).await;
+        }
+    };
+    if tokio::time::timeout(WITHDRAWAL_TIMEOUT, withdrawn).await.is_ok() {
+        disarm(node, config).await;
+    }
 }
 
 async fn release_device(node: &Arc<Node>, config: &config::Watchdog) {

@@ -109,6 +109,7 @@ pub(super) fn alarms(
     }
     alarms.extend(rollout(state));
     alarms.extend(crate::leading::fencing::records::alarms(node, state));
+    alarms.extend(crate::running::alarms::unsafe_gates(state, node.name().as_str()));
     alarms
 }
 

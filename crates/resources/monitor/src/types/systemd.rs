@@ -96,12 +96,13 @@ impl ResourceType for Unit {
         Box::pin(async move { Ok(description) })
     }
 
-    fn open(&self, instance: &Instance, _: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
+    fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         if let Some(name) = instance.parameters.keys().next() {
             let why = format!("`{name}`: a unit has no parameters; what it does is in its file");
             return Err(Outcome::failed(Failure::NotConfigured, why));
         }
-        let permission = instance.reserved.then(|| Permission::new(&self.named, &instance.id));
+        let permission =
+            instance.reserved.then(|| Permission::new(&self.named, &instance.id, &context.place.run_dir));
         Ok(Arc::new(Service::new(self.named.clone(), self.bus.clone(), permission)))
     }
 }

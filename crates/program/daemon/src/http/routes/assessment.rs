@@ -61,6 +61,7 @@ fn resource_wait(bound: &ResourceBound) -> ResourceWait {
             Counted::Stall => "stall",
             Counted::Pause => "pause",
             Counted::InFlight => "in-flight",
+            Counted::RestartGrace => "restart-grace",
         };
         WaitTerm { name: name.to_owned(), times: term.times, ms: term.span.as_millis() as u64 }
     };

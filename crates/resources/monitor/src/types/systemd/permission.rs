@@ -5,6 +5,7 @@
 //! Systemd reads its units anew when the drop-in comes or goes, and not when a resource starts or stops.
 
 use resource_api::ResourceId;
+use resource_api::unit_note::UnitNote;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,11 +25,38 @@ pub(super) struct Permission {
     unit: String,
     /// The slice in which the lease gate covers it.
     slice: String,
+    /// The file of its [`UnitNote`].
+    note: PathBuf,
 }
 
 impl Permission {
-    pub(super) fn new(unit: &str, id: &ResourceId) -> Self {
-        Self { unit: unit.to_owned(), slice: id.slice_name() }
+    pub(super) fn new(unit: &str, id: &ResourceId, run_dir: &Path) -> Self {
+        Self { unit: unit.to_owned(), slice: id.slice_name(), note: UnitNote::path(run_dir, id) }
+    }
+
+    /// Records for the daemon why a service is not in its slice, if so. `cgroup` is empty if it does not run.
+    ///
+    /// Call this only once systemd has loaded the drop-in: a gate on the current cgroup is sufficient only if the next
+    /// start puts the service into its slice.
+    pub(super) fn write_note(&self, triggers: &[String], cgroup: &str) -> io::Result<()> {
+        let note = match () {
+            () if is_socket_activated(triggers) => UnitNote::SocketActivated,
+            () if !cgroup.is_empty() && !cgroup.contains(&self.slice) => UnitNote::Adopted(cgroup.into()),
+            () => {
+                self.remove_note();
+                return Ok(());
+            }
+        };
+        let mut unfinished = self.note.clone().into_os_string();
+        unfinished.push("~");
+        self.note.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(&unfinished, note.as_str())?;
+        fs::rename(unfinished, &self.note)
+    }
+
+    pub(super) fn remove_note(&self) {
+        // There may be none.
+        let _ = fs::remove_file(&self.note);
     }
 
     fn file(&self) -> PathBuf {
@@ -58,8 +86,7 @@ impl Permission {
     pub(super) fn require(&self, folders: &[String], triggers: &[String]) -> io::Result<bool> {
         let path = self.drop_in(folders);
         // A socket that systemd has opened belongs to systemd's cgroup: a gate would promise more than it does.
-        let has_own_sockets = !triggers.iter().any(|trigger| trigger.ends_with(".socket"));
-        let has_gate = self.unit.ends_with(".service") && has_own_sockets;
+        let has_gate = self.unit.ends_with(".service") && !is_socket_activated(triggers);
         let slice = if has_gate { format!("[Service]\nSlice={}\n", self.slice) } else { String::new() };
         let text = format!(
             "# Steadfast runs this unit on one node of its cluster, and lets nobody else start it: see `steadfast status`.\n\
@@ -80,6 +107,7 @@ impl Permission {
     /// Systemd asks for no permission any more. Whether it has to read its units anew.
     pub(super) fn waive(&self, folders: &[String]) -> bool {
         self.take_back();
+        self.remove_note();
         let path = self.drop_in(folders);
         let removed = fs::remove_file(&path).is_ok();
         if let Some(folder) = path.parent() {
@@ -88,4 +116,8 @@ impl Permission {
         }
         removed
     }
+}
+
+fn is_socket_activated(triggers: &[String]) -> bool {
+    triggers.iter().any(|trigger| trigger.ends_with(".socket"))
 }

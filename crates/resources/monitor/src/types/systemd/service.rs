@@ -21,6 +21,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{sleep, timeout};
 
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
+const SERVICE: &str = "org.freedesktop.systemd1.Service";
 
 /// A systemd that is re-executed answers again within some tens of milliseconds.
 const AGAIN: Duration = Duration::from_millis(50);
@@ -85,11 +86,19 @@ impl Service {
         let triggers: Vec<String> =
             ear.line.get(&ear.path, UNIT, "TriggeredBy").await.map_err(|error| self.stopped(error))?;
         match given.and_then(|()| permission.require(&folders, &triggers)) {
-            Ok(false) => {}
-            Ok(true) => {
-                ear.line.manager("Reload", &[]).await.map_err(|error| self.stopped(error))?;
+            Ok(is_changed) => {
+                let refused = |error| self.stopped(error);
+                // An earlier attempt may have written the drop-in, and failed to reload.
+                if is_changed || ear.line.get(&ear.path, UNIT, "NeedDaemonReload").await.map_err(refused)? {
+                    ear.line.manager("Reload", &[]).await.map_err(refused)?;
+                }
+                let cgroup: String = ear.perhaps(SERVICE, "ControlGroup").await.map_err(refused)?;
+                if let Err(error) = permission.write_note(&triggers, &cgroup) {
+                    tracing::warn!(unit = self.unit, %error, "cannot record the cgroup of the unit; it has no gate until it restarts");
+                }
             }
             Err(error) => {
+                permission.remove_note();
                 tracing::warn!(unit = self.unit, %error, "others may start this unit too: its drop-in cannot be written");
             }
         }

@@ -253,6 +253,9 @@ impl World {
         }
         match effect {
             Effect::Open(_) | Effect::Forget(_) | Effect::StrayAddress(..) => {}
+            Effect::StopOrder { .. } | Effect::Notify(_) => {}
+            Effect::RemoveGates(targets) => targets.iter().for_each(|target| self.close_gate(node, target)),
+            Effect::Propose(command) => self.write_soon(node, command, None),
             Effect::NoteStart(id, spec) => drop(self.machines[node].notes.insert(id, spec)),
             Effect::NoteEnd(id) => drop(self.machines[node].notes.remove(&id)),
             Effect::Watch(id, on) => {

@@ -1,0 +1,82 @@
+//! Groups in maintenance mode, which keep running while the daemon restarts.
+//!
+//! Before the daemon exits, it has the database record a [`RestartGrace`] for each of them, and only then moves their
+//! deadlines. Gates and monitors enforce the later deadline like any other. The next daemon finds the groups running, and
+//! opens them under its own lease.
+
+use super::{Clock, Runner};
+use lease::Pair;
+use model::stored::{CopyStage, RestartGrace};
+use model::{Generation, GroupName, Moment};
+use planner::State;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+impl Runner {
+    pub(super) fn is_in_maintenance(&self, group: &GroupName) -> bool {
+        self.records.copies.get(group).is_some_and(|record| record.in_maintenance)
+    }
+
+    /// The time by which the deadline of a group may exceed the lease.
+    pub(super) fn restart_grace(&self, group: &GroupName) -> Duration {
+        let grace = self.records.copies.get(group).and_then(|record| record.grace_for);
+        grace.map_or(Duration::ZERO, |_| RestartGrace::PERIOD)
+    }
+
+    /// The open groups that are in maintenance mode.
+    #[must_use]
+    pub fn open_in_maintenance(&self) -> BTreeMap<GroupName, Generation> {
+        let copies = self.records.copies.iter();
+        let open =
+            copies.filter(|(group, record)| record.in_maintenance && self.is_open(group, record.generation));
+        open.map(|(group, record)| (group.clone(), record.generation)).collect()
+    }
+
+    /// Whether no group is open except these.
+    #[must_use]
+    pub fn is_empty_except(&self, kept: &BTreeMap<GroupName, Generation>) -> bool {
+        self.groups.iter().all(|(group, local)| local.opened.is_none() || kept.contains_key(group))
+    }
+
+    /// Extends the deadlines of the groups for which the database holds a grace period of this daemon, and returns these
+    /// groups. The period counts from `requested`, a moment before it was proposed.
+    pub fn extend_for_restart(&mut self, clock: Clock, requested: Moment) -> BTreeMap<GroupName, Generation> {
+        self.expire(clock);
+        let until = requested.min(clock.boot).plus(RestartGrace::PERIOD);
+        if self.holder.until().is_none_or(|lease| lease <= clock.boot || lease >= until) {
+            return BTreeMap::new();
+        }
+        let granted = self.records.copies.iter().filter(|(group, record)| {
+            record.grace_for == Some(self.incarnation) && self.is_open(group, record.generation)
+        });
+        let granted: BTreeMap<_, _> =
+            granted.map(|(group, record)| (group.clone(), record.generation)).collect();
+        for (group, generation) in &granted {
+            self.holder.adopt(clock.boot, Pair { group: group.clone(), generation: *generation }, until);
+        }
+        self.go_on(clock);
+        granted
+    }
+
+    /// Closes the groups in maintenance mode that were revoked while no daemon ran. The leader orders nothing for them, so
+    /// whatever is left would be reported as online although its gate is closed.
+    pub(super) fn close_revoked_in_maintenance(&mut self, clock: Clock) {
+        if self.inherited.is_none() {
+            return;
+        }
+        for (group, record) in &self.records.copies {
+            let is_left = || {
+                let is_released = self.spent.get(group).is_some_and(|spent| *spent >= record.generation);
+                !is_released
+                    && self.groups.get(group).is_some_and(|local| {
+                        local.opened.is_none()
+                            && local.units.values().all(|unit| unit.state != State::Unknown)
+                    })
+            };
+            if record.in_maintenance && record.stage == CopyStage::Revoked && is_left() {
+                let pair = Pair { group: group.clone(), generation: record.generation };
+                self.holder.adopt(clock.boot, pair, clock.boot);
+            }
+        }
+    }
+}

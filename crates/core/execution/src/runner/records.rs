@@ -1,0 +1,95 @@
+//! This node's copies as the database records them, and the commands that keep those records true.
+//!
+//! The database assumes the worst of a copy: that it still runs earlier configurations, and that its deadlines include a
+//! restart grace period. Only this node can tell when either has ended.
+
+use super::local::Phase;
+use super::{Clock, Effect, Runner};
+use crate::protection::awaits_confirmation;
+use model::stored::{ClusterState, Command, CopyStage};
+use model::{Generation, GroupName, Incarnation, Moment};
+use planner::State;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A proposal whose result is not in the database after this time is repeated.
+const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    pub(super) copies: BTreeMap<GroupName, Record>,
+    next_proposal: Moment,
+}
+
+/// A copy on this node.
+#[derive(Debug)]
+pub(super) struct Record {
+    pub(super) generation: Generation,
+    pub(super) stage: CopyStage,
+    /// The group is in maintenance mode or unmanaged.
+    pub(super) in_maintenance: bool,
+    /// The daemon that requested its restart grace period, if it has one.
+    pub(super) grace_for: Option<Incarnation>,
+    awaits_confirmation: bool,
+}
+
+impl Runner {
+    /// Reads this node's copies from the database. Call it directly before [`Self::applied`], with the same state.
+    pub fn follow_records(&mut self, state: &ClusterState) {
+        if state.revision < self.revision {
+            return;
+        }
+        let (can_confirm, all_in_maintenance) =
+            (state.speaks(3), state.maintenance || state.spec.maintenance);
+        let copies = state.spec.groups.iter().filter_map(|spec| {
+            let group = state.groups.get(&spec.name)?;
+            let copy = group.copies.get(&self.me)?;
+            let record = Record {
+                generation: copy.generation,
+                stage: copy.stage,
+                in_maintenance: all_in_maintenance || group.maintenance || spec.policy.unmanaged,
+                grace_for: group.restart_grace_of(self.me, copy.generation).map(|grace| grace.incarnation),
+                awaits_confirmation: can_confirm && awaits_confirmation(spec, group, self.me, copy),
+            };
+            Some((spec.name.clone(), record))
+        });
+        self.records.copies = copies.collect();
+    }
+
+    /// Confirms the configuration of copies that run it, and ends the grace periods of previous daemons.
+    pub(super) fn update_records(&mut self, clock: Clock) {
+        // With a lease, the gates of all open groups have been written as this revision configures them.
+        if clock.boot < self.records.next_proposal || self.remaining(clock).is_zero() {
+            return;
+        }
+        let (mut copies, mut groups) = (Vec::new(), Vec::new());
+        for (group, record) in self.records.copies.iter().filter(|(_, it)| it.stage == CopyStage::Held) {
+            if record.awaits_confirmation && self.runs_as_configured(group, record.generation) {
+                copies.push((group.clone(), record.generation));
+            }
+            let previous = record.grace_for.filter(|incarnation| *incarnation != self.incarnation);
+            let previous = previous.filter(|_| self.is_open(group, record.generation));
+            groups.extend(previous.map(|incarnation| (group.clone(), incarnation)));
+        }
+        let (node, as_of) = (self.me, self.revision);
+        let confirm = (!copies.is_empty()).then_some(Command::ConfirmConfiguration { node, copies, as_of });
+        let end = (!groups.is_empty()).then_some(Command::EndRestartGrace { node, groups });
+        for command in confirm.into_iter().chain(end) {
+            self.records.next_proposal = clock.boot.plus(PROPOSAL_RETRY_DELAY);
+            self.effects.push(Effect::Propose(command));
+        }
+    }
+
+    pub(super) fn is_open(&self, group: &GroupName, generation: Generation) -> bool {
+        let opened = self.groups.get(group).and_then(|local| local.opened);
+        opened.is_some_and(|opened| opened.generation == generation && opened.phase == Phase::Open)
+    }
+
+    /// Whether nothing of an earlier configuration can be running, and whatever runs is behind its gates.
+    fn runs_as_configured(&self, group: &GroupName, generation: Generation) -> bool {
+        self.groups.get(group).is_some_and(|local| {
+            (self.is_open(group, generation) || !local.may_run())
+                && local.units.values().all(|unit| unit.next.is_none() && unit.state != State::Unknown)
+        })
+    }
+}

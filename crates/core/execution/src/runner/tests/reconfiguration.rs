@@ -1,0 +1,238 @@
+//! Changes of the configuration of a running group.
+
+use super::*;
+use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord};
+
+/// A database of protocol 3 with `spec`, in which this node owns the group and has the needs of `started_as`.
+pub(super) fn database(revision: u64, spec: &ClusterSpec, started_as: &ClusterSpec) -> ClusterState {
+    let member = r#"{"name": "n1", "endpoints": [], "certificate": "", "protocol": {"min": 3, "max": 3},
+        "software": "1.0.0", "joined": "2026-01-01T00:00:00.000Z", "confirmed": true}"#;
+    let resources = started_as.groups[0].resources.iter();
+    let copy = CopyRecord {
+        generation: Generation(1),
+        stage: CopyStage::Held,
+        primary: false,
+        needs: resources
+            .map(|one| NeedRecord { resource: one.name.clone(), exclusive: one.exclusive })
+            .collect(),
+        since: Timestamp::default(),
+        follows: false,
+    };
+    let record = GroupRecord { copies: [(NodeId(1), copy)].into(), ..GroupRecord::default() };
+    ClusterState {
+        revision: Revision(revision),
+        nodes: [(NodeId(1), serde_json::from_str(member).unwrap())].into(),
+        spec: spec.clone().into(),
+        groups: [(group("web"), record)].into(),
+        ..ClusterState::default()
+    }
+}
+
+impl TestNode {
+    pub(super) fn follow(&mut self, state: &ClusterState) {
+        self.runner.follow_records(state);
+        self.runner.applied(
+            self.clock,
+            state.revision,
+            &state.spec,
+            state.copies_of(NodeId(1)),
+            BTreeSet::new(),
+        );
+        self.carry_out();
+    }
+
+    /// The effects of the next heartbeat, half a second from now.
+    fn next_beat(&mut self) -> Vec<Effect> {
+        self.log.clear();
+        self.later(500);
+        self.beat(0);
+        self.log.clone()
+    }
+
+    pub(super) fn next_proposals(&mut self) -> Vec<Command> {
+        let effects = self.next_beat().into_iter();
+        effects
+            .filter_map(|it| if let Effect::Propose(command) = it { Some(command) } else { None })
+            .collect()
+    }
+
+    fn renews(&mut self, gate: &Target) -> bool {
+        self.next_beat()
+            .iter()
+            .any(|it| matches!(it, Effect::Renew { targets, .. } if targets.contains(gate)))
+    }
+
+    pub(super) fn notices(&self) -> Vec<Notice> {
+        let effects = self.log.iter().cloned();
+        effects.filter_map(|it| if let Effect::Notify(notice) = it { Some(notice) } else { None }).collect()
+    }
+
+    fn stop(&mut self, one: &str) {
+        self.order(Action::Stop, Some(one), 1).unwrap();
+        assert_eq!(self.answer(&Outcome::done()), format!("offline {one}"));
+    }
+}
+
+pub(super) fn id(name: &str) -> ResourceId {
+    ResourceId { group: group("web"), resource: resource(name) }
+}
+
+fn confirmation(as_of: u64) -> Command {
+    let copies = vec![(group("web"), Generation(1))];
+    Command::ConfirmConfiguration { node: NodeId(1), copies, as_of: Revision(as_of) }
+}
+
+fn with_exclusive(spec: &ClusterSpec, exclusive: Exclusive) -> ClusterSpec {
+    let mut spec = spec.clone();
+    spec.groups[0].resources[0].exclusive = exclusive;
+    spec
+}
+
+fn address_gate() -> Target {
+    Target::Address("10.0.0.9".parse().unwrap())
+}
+
+#[test]
+fn a_removed_disk_is_confirmed_and_frees_the_watchdog_only_after_it_has_stopped() {
+    let (before, after) =
+        (spec(&[("ip", "ip-address"), ("disk", "physical-disk")]), spec(&[("ip", "ip-address")]));
+    let mut world = TestNode::running(&before);
+    world.follow(&database(3, &after, &before));
+    world.order(Action::Stop, Some("disk"), 1).unwrap();
+    assert_eq!(world.next_proposals(), []);
+    assert_eq!(fed_until(&mut world), lease(&world));
+    world.answer(&Outcome::done());
+    assert_eq!(world.next_proposals(), [confirmation(3)]);
+    assert_eq!(fed_until(&mut world), Feeding::FOR_EVER.until);
+    assert_eq!(world.next_proposals(), [confirmation(3)], "it is repeated until the database has it");
+    world.follow(&database(4, &after, &after));
+    assert_eq!(world.next_proposals(), []);
+}
+
+#[test]
+fn nothing_is_confirmed_below_protocol_3() {
+    let before = spec(&[("app", "process")]);
+    let mut world = TestNode::running(&before);
+    let mut state = database(3, &with_exclusive(&before, Exclusive::Gate), &before);
+    state.nodes.get_mut(&NodeId(1)).unwrap().protocol.min = 2;
+    world.follow(&state);
+    assert_eq!(world.next_proposals(), []);
+}
+
+#[test]
+fn a_restarted_daemon_confirms_nothing_before_it_has_probed_what_was_removed() {
+    let (before, after) =
+        (spec(&[("ip", "ip-address"), ("disk", "physical-disk")]), spec(&[("ip", "ip-address")]));
+    let mut world = TestNode::restarted();
+    world.runner.started_before(TestNode::running(&before).notes);
+    world.follow(&database(3, &after, &before));
+    assert_eq!(world.answer(&Outcome::running()), "probe ip");
+    for _ in 0..2 {
+        assert_eq!(world.next_proposals(), []);
+    }
+    assert_eq!(world.answer(&Outcome::not_running()), "probe disk");
+    assert_eq!(world.next_proposals(), [confirmation(3)]);
+}
+
+#[test]
+fn a_gate_declared_for_a_running_resource_is_written_and_confirmed_without_a_restart() {
+    let after = spec(&[("ip", "ip-address")]);
+    let before = with_exclusive(&after, Exclusive::Process);
+    let mut world = TestNode::running(&before);
+    assert!(!world.renews(&address_gate()));
+    world.follow(&database(3, &after, &before));
+    assert!(world.log.iter().any(|it| matches!(it, Effect::Renew { targets, .. } if targets.len() == 1)));
+    assert_eq!((world.next_proposals(), world.state("ip")), (vec![confirmation(3)], State::Online));
+}
+
+#[test]
+fn a_restarted_daemon_renews_a_gate_that_was_declared_or_dropped_after_the_start() {
+    let gated = spec(&[("ip", "ip-address")]);
+    let open = with_exclusive(&gated, Exclusive::None);
+    for (started_as, configured) in [(&open, &gated), (&gated, &open)] {
+        let mut world = TestNode::restarted();
+        world.runner.started_before(TestNode::running(started_as).notes);
+        world.owned(3, configured, Some(1));
+        world.answer(&Outcome::running());
+        assert!(world.renews(&address_gate()));
+    }
+}
+
+#[test]
+fn a_gate_that_is_no_longer_configured_stays_open_until_its_resource_stops() {
+    let before = spec(&[("ip", "ip-address")]);
+    let mut world = TestNode::running(&before);
+    world.owned(3, &with_exclusive(&before, Exclusive::None), Some(1));
+    assert!(world.renews(&address_gate()) && world.kept.len() == 1);
+    world.stop("ip");
+    assert!(world.log.contains(&Effect::RemoveGates(vec![address_gate()])));
+    assert!(!world.renews(&address_gate()));
+}
+
+#[test]
+fn the_gate_of_a_removed_address_is_removed_once_the_address_is_gone() {
+    let mut world = TestNode::running(&spec(&[("d", "dummy"), ("ip", "ip-address")]));
+    world.owned(3, &spec(&[("d", "dummy")]), Some(1));
+    let removal = Effect::RemoveGates(vec![address_gate()]);
+    assert!(!world.log.contains(&removal) && world.renews(&address_gate()));
+    world.stop("ip");
+    assert!(world.log.contains(&removal));
+}
+
+#[test]
+fn the_monitor_stops_an_added_resource_at_the_deadline_too() {
+    let mut world = TestNode::running(&spec(&[("d", "dummy")]));
+    world.owned(3, &spec(&[("d", "dummy"), ("new", "dummy")]), Some(1));
+    let stops = vec![vec![resource("new")], vec![resource("d")]];
+    assert!(world.log.contains(&Effect::StopOrder { group: group("web"), until: lease(&world), stops }));
+}
+
+#[test]
+fn an_added_disk_that_fails_is_stopped_locally_and_never_reported_as_failed() {
+    let broken = Outcome::failed(Failure::Generic, "there is no /dev/wrong");
+    let mut world = TestNode::running(&spec(&[("app", "process")]));
+    world.owned(3, &spec(&[("app", "process"), ("disk", "physical-disk")]), Some(1));
+    for failing_call in ["probe disk", "online disk"] {
+        assert_eq!(world.answer(&broken), failing_call);
+        assert_eq!(
+            world.state("disk"),
+            State::Starting,
+            "the planner would stop the dependents of a failed disk"
+        );
+        world.beat(3);
+        assert_eq!(world.state("disk"), State::Starting);
+        assert_eq!(world.answer(&Outcome::done()), "offline disk");
+        assert_eq!((world.state("disk"), world.state("app")), (State::Offline, State::Online));
+        world.order(Action::Start, Some("disk"), 1).unwrap();
+    }
+    assert_eq!(world.notices(), []);
+}
+
+#[test]
+fn every_restart_is_reported_once_with_its_first_cause() {
+    let mut world = TestNode::running(&spec(&[("d", "dummy")]));
+    assert_eq!(world.notices(), [], "the first start is no restart");
+    type Cause = fn(&mut TestNode);
+    let causes: [(Cause, &str); 3] = [
+        (|_| {}, "it was ordered"),
+        (|world| world.runner.restart(&id("d")).unwrap(), "an administrator requested it"),
+        (
+            |world| world.runner.noticed(world.clock, &id("d"), &Outcome::not_running()),
+            "it failed: it does not run any more",
+        ),
+    ];
+    for (cause, reason) in causes {
+        world.log.clear();
+        cause(&mut world);
+        world.stop("d");
+        world.order(Action::Start, Some("d"), 1).unwrap();
+        world.answer(&Outcome::done());
+        assert_eq!(world.notices(), [Notice::Restarting(id("d"), reason.to_owned())]);
+    }
+    world.log.clear();
+    for _ in 0..2 {
+        world.later(1_401);
+        world.silent_beat();
+    }
+    assert_eq!(world.notices(), [Notice::LeaseExpired(group("web"))]);
+}

@@ -1,0 +1,237 @@
+//! Resources that write to disks outside their own processes: volumes, file systems, virtual machines and containers.
+//!
+//! A lease gate drops network packets. It does not stop the kernel, a hypervisor or a container runtime from writing to a
+//! disk, so it cannot protect these resources.
+
+use super::{ClusterSpec, Exclusive, GroupSpec, ResourceSpec, Value};
+use std::fmt;
+
+/// The way in which a resource writes to disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StorageAccess {
+    /// It activates, mounts, replicates or exports storage.
+    Storage,
+    /// It runs a virtual machine, which writes to its disk images.
+    VirtualMachine,
+    /// It runs a container, which writes to its volumes.
+    Container,
+}
+
+/// OCF agents of any provider, in addition to those for which [`ResourceSpec::is_disk`] is true.
+const STORAGE_AGENTS: [&str; 32] = [
+    "AoEtarget",
+    "CTDB",
+    "EvmsSCC",
+    "Evmsd",
+    "Filesystem",
+    "ICP",
+    "LVM",
+    "LVM-activate",
+    "LinuxSCSI",
+    "Lustre",
+    "ManageRAID",
+    "ServeRAID",
+    "ZFS",
+    "clvm",
+    "crypt",
+    "drbd",
+    "exportfs",
+    "gcp-pd-move",
+    "iSCSILogicalUnit",
+    "iSCSITarget",
+    "lvmlockd",
+    "mpathpersist",
+    "nfsserver",
+    "nvmet-namespace",
+    "nvmet-port",
+    "nvmet-subsystem",
+    "openstack-cinder-volume",
+    "oraasm",
+    "rbd",
+    "scsi2reservation",
+    "sg_persist",
+    "vdo-vol",
+];
+const VIRTUAL_MACHINE_AGENTS: [&str; 3] = ["VirtualDomain", "Xen", "vmware"];
+const CONTAINER_AGENTS: [&str; 6] = ["ManageVE", "docker", "docker-compose", "lxc", "podman", "rkt"];
+
+/// Names of programs and systemd units. A name also matches if `-`, `@` or `.` and more text follow it.
+const STORAGE_PROGRAMS: [&str; 22] = [
+    "cryptsetup",
+    "drbd",
+    "drbdadm",
+    "exportfs",
+    "iscsi",
+    "iscsiadm",
+    "lvchange",
+    "lvm2",
+    "mdadm",
+    "mount",
+    "nfs-kernel-server",
+    "nfs-server",
+    "nvmet",
+    "open-iscsi",
+    "rbdmap",
+    "rtslib-fb-targetctl",
+    "systemd-cryptsetup",
+    "targetcli",
+    "tgt",
+    "vgchange",
+    "zfs",
+    "zpool",
+];
+const VIRTUAL_MACHINE_PROGRAMS: [&str; 9] = [
+    "cloud-hypervisor",
+    "firecracker",
+    "kvm",
+    "libvirt-guests",
+    "libvirtd",
+    "qemu-kvm",
+    "qemu-system",
+    "virsh",
+    "xendomains",
+];
+const CONTAINER_PROGRAMS: [&str; 9] = [
+    "container",
+    "containerd",
+    "docker",
+    "incus",
+    "lxc",
+    "machinectl",
+    "nerdctl",
+    "podman",
+    "systemd-nspawn",
+];
+
+fn access_of_agent(agent: &str) -> Option<StorageAccess> {
+    match agent {
+        _ if STORAGE_AGENTS.contains(&agent) => Some(StorageAccess::Storage),
+        _ if VIRTUAL_MACHINE_AGENTS.contains(&agent) => Some(StorageAccess::VirtualMachine),
+        _ if CONTAINER_AGENTS.contains(&agent) => Some(StorageAccess::Container),
+        _ => None,
+    }
+}
+
+fn access_of_program(program: &str) -> Option<StorageAccess> {
+    let is_in = |names: &[&str]| {
+        let mut suffixes = names.iter().filter_map(|name| program.strip_prefix(name));
+        suffixes.any(|suffix| suffix.is_empty() || suffix.starts_with(['-', '@', '.']))
+    };
+    match program {
+        _ if is_in(&STORAGE_PROGRAMS) => Some(StorageAccess::Storage),
+        _ if is_in(&VIRTUAL_MACHINE_PROGRAMS) => Some(StorageAccess::VirtualMachine),
+        _ if is_in(&CONTAINER_PROGRAMS) => Some(StorageAccess::Container),
+        _ => None,
+    }
+}
+
+/// The base names of all words of a command. Arguments count, because they can be commands: `sh -c "docker run …"`.
+pub fn programs_of_command(command: &[String]) -> impl Iterator<Item = &str> {
+    let is_separator = |c: char| c.is_whitespace() || ";|&()`'\"$={}".contains(c);
+    let words = command.iter().flat_map(move |argument| argument.split(is_separator));
+    words.map(|word| word.rsplit('/').next().unwrap_or(word))
+}
+
+impl ResourceSpec {
+    /// How the resource writes to disks outside its own processes, as far as its type and command show.
+    #[must_use]
+    pub fn storage_access(&self) -> Option<StorageAccess> {
+        if self.is_disk() {
+            return Some(StorageAccess::Storage);
+        }
+        match (self.kind.as_str().split_once(':'), self.parameters.get("command")) {
+            (Some(("systemd", unit)), _) => access_of_program(unit),
+            (Some((_, agent)), _) => agent.rsplit(':').next().and_then(access_of_agent),
+            // A word with a dot is more likely a file, such as `zfs.conf`, than a program.
+            (None, Some(Value::List(command))) => {
+                programs_of_command(command).filter(|word| !word.contains('.')).find_map(access_of_program)
+            }
+            (None, _) => None,
+        }
+    }
+
+    /// The problem, if the resource has `exclusive = "gate"` although a gate cannot protect it.
+    #[must_use]
+    pub fn unsafe_gate(&self) -> Option<UnsafeGate> {
+        self.storage_access().filter(|_| self.exclusive == Exclusive::Gate).map(UnsafeGate)
+    }
+}
+
+impl ClusterSpec {
+    /// The resources with an [`UnsafeGate`].
+    pub fn unsafe_gates(&self) -> impl Iterator<Item = (&GroupSpec, &ResourceSpec, UnsafeGate)> {
+        let resources =
+            self.groups.iter().flat_map(|group| group.resources.iter().map(move |one| (group, one)));
+        resources.filter_map(|(group, resource)| Some((group, resource, resource.unsafe_gate()?)))
+    }
+}
+
+/// `exclusive = "gate"` on a resource that writes to disks. It is displayed as the risk and the remedy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UnsafeGate(pub StorageAccess);
+
+impl fmt::Display for UnsafeGate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let writer = match self.0 {
+            StorageAccess::Storage => "a volume or file system",
+            StorageAccess::VirtualMachine => "a virtual machine",
+            StorageAccess::Container => "a container",
+        };
+        write!(
+            f,
+            "`exclusive = \"gate\"` does not stop the disk writes of {writer}, and two nodes that write at once \
+             corrupt the data; remove the setting, and configure a fence device or a watchdog"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::StorageAccess::{Container, Storage, VirtualMachine};
+    use super::*;
+
+    fn resource(kind: &str, exclusive: &str, command: &[&str]) -> ResourceSpec {
+        let json = serde_json::json!({
+            "name": "r", "type": kind, "exclusive": exclusive, "parameters": {"command": command}
+        });
+        serde_json::from_value(json).unwrap()
+    }
+
+    #[test]
+    fn agents_and_units_that_write_to_disks_are_recognized() {
+        for (kind, access) in [
+            ("physical-disk", Some(Storage)),
+            ("ocf:heartbeat:LVM-activate", Some(Storage)),
+            ("ocf:heartbeat:Filesystem", Some(Storage)),
+            ("ocf:custom:ZFS", Some(Storage)),
+            ("ocf:linbit:drbd", Some(Storage)),
+            ("ocf:heartbeat:mdraid", Some(Storage)),
+            ("ocf:heartbeat:iSCSILogicalUnit", Some(Storage)),
+            ("systemd:srv.mount", Some(Storage)),
+            ("systemd:drbd@r0.service", Some(Storage)),
+            ("systemd:nfs-server", Some(Storage)),
+            ("ocf:heartbeat:VirtualDomain", Some(VirtualMachine)),
+            ("ocf:heartbeat:podman", Some(Container)),
+            ("systemd:container-shop.service", Some(Container)),
+            ("systemd:mountain", None),
+            ("systemd:haproxy", None),
+            ("ocf:heartbeat:IPaddr2", None),
+        ] {
+            assert_eq!(resource(kind, "gate", &[]).storage_access(), access, "{kind}");
+        }
+    }
+
+    #[test]
+    fn commands_are_recognized_by_their_programs() {
+        let access = |command| resource("process", "gate", command).storage_access();
+        assert_eq!(access(&["/usr/bin/qemu-system-x86_64", "-hda", "/dev/sdb"]), Some(VirtualMachine));
+        assert_eq!(access(&["/bin/sh", "-c", "exec docker run -v /srv:/srv shop"]), Some(Container));
+        assert_eq!(access(&["/usr/bin/shop", "--config", "/etc/docker.conf"]), None);
+    }
+
+    #[test]
+    fn only_a_declared_gate_is_unsafe() {
+        let problem = |exclusive| resource("ocf:heartbeat:ZFS", exclusive, &[]).unsafe_gate();
+        assert_eq!((problem("gate"), problem("process")), (Some(UnsafeGate(Storage)), None));
+    }
+}

@@ -1,0 +1,85 @@
+//! The protection that a copy needs (`CopyRecord::needs`), as the configuration changes.
+//!
+//! A configuration change can only widen the needs, because the owner may still run the previous configuration. They
+//! narrow when the owner confirms that it runs exactly the current one.
+
+use super::{Accepted, Verdict};
+use model::desired::{Exclusive, GroupSpec};
+use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord, Rejection};
+use model::{Generation, GroupName, NodeId, Revision};
+
+/// The needs of a copy that runs exactly this configuration.
+pub(super) fn configured(group: &GroupSpec) -> Vec<NeedRecord> {
+    let resources = group.resources.iter();
+    resources.map(|one| NeedRecord { resource: one.name.clone(), exclusive: one.exclusive }).collect()
+}
+
+/// Adds the needs of a new configuration to every copy. Of two settings for one resource, the stricter one remains.
+pub(super) fn widen(state: &mut ClusterState) {
+    let ClusterState { spec, groups, .. } = state;
+    for (name, record) in groups {
+        let Some(group) = spec.group(name) else { continue };
+        for copy in record.copies.values_mut() {
+            widen_copy(copy, group);
+        }
+    }
+}
+
+fn widen_copy(copy: &mut CopyRecord, group: &GroupSpec) {
+    for new in configured(group) {
+        match copy.needs.iter_mut().find(|need| need.resource == new.resource) {
+            Some(need) if strictness(new.exclusive) > strictness(need.exclusive) => *need = new,
+            Some(_) => {}
+            None => copy.needs.push(new),
+        }
+    }
+}
+
+fn strictness(exclusive: Exclusive) -> u8 {
+    match exclusive {
+        Exclusive::None => 0,
+        Exclusive::Gate => 1,
+        Exclusive::Process => 2,
+    }
+}
+
+/// Narrows the needs of these copies to the configuration.
+///
+/// The revision is compared, not the content: a resource that was added and removed again while the confirmation was
+/// delayed may be running.
+pub(super) fn confirm(
+    state: &mut ClusterState,
+    node: NodeId,
+    copies: &[(GroupName, Generation)],
+    as_of: Revision,
+) -> Verdict {
+    if !state.unchanged_since(as_of) {
+        return Err(Rejection::RevisionMoved { expected: as_of, current: state.revision });
+    }
+    let mut changed = false;
+    for (name, generation) in copies {
+        if let Some((group, record)) = state.spec.group(name).zip(state.groups.get_mut(name)) {
+            changed |= narrow(record, group, node, *generation);
+        }
+    }
+    // As a change of ownership, it is a precondition of later leases and orders. So a restarted daemon whose database is
+    // behind cannot start a resource of the previous configuration.
+    Ok(if changed { Accepted::quietly().owned() } else { Accepted::as_it_is() })
+}
+
+/// Returns whether the record changed.
+fn narrow(record: &mut GroupRecord, group: &GroupSpec, node: NodeId, generation: Generation) -> bool {
+    let is_confirmed =
+        |copy: &&mut CopyRecord| copy.generation == generation && copy.stage == CopyStage::Held;
+    let Some(copy) = record.copies.get_mut(&node).filter(is_confirmed) else { return false };
+    let needs = configured(group);
+    let mut changed = copy.needs != needs;
+    copy.needs = needs;
+    for former in &mut record.former {
+        changed |= former.stopped_on.insert(node);
+    }
+    if changed {
+        record.former.retain(|former| record.copies.keys().any(|owner| !former.stopped_on.contains(owner)));
+    }
+    changed
+}

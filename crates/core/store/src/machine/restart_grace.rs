@@ -1,0 +1,66 @@
+//! Grace periods in which copies keep running while the daemon of their node restarts.
+//!
+//! A grace period can begin only for a copy that is not revoked, and a takeover requires the revocation. So a leader that
+//! decides a takeover has applied every grace period on which the owner relies.
+
+use super::Accepted;
+use model::stored::{ClusterState, CopyStage, GroupRecord, RestartGrace};
+use model::{Generation, GroupName, Incarnation, NodeId, Timestamp};
+
+pub(super) fn begin(
+    state: &mut ClusterState,
+    since: Timestamp,
+    node: NodeId,
+    incarnation: Incarnation,
+    copies: &[(GroupName, Generation)],
+) -> Accepted {
+    // A delayed request of a previous daemon must not replace the grace period of the current one.
+    if state.nodes.get(&node).is_none_or(|member| member.incarnation != Some(incarnation)) {
+        return Accepted::as_it_is();
+    }
+    let mut accepted = Accepted::as_it_is();
+    for (group, generation) in copies {
+        let Some(record) = state.groups.get_mut(group) else { continue };
+        let copy = record.copies.get(&node);
+        if copy.is_some_and(|copy| copy.generation == *generation && copy.stage == CopyStage::Held) {
+            record.restart_grace.insert(node, RestartGrace { generation: *generation, incarnation, since });
+            accepted = Accepted::quietly();
+        }
+    }
+    accepted
+}
+
+pub(super) fn end(state: &mut ClusterState, node: NodeId, groups: &[(GroupName, Incarnation)]) -> Accepted {
+    let mut accepted = Accepted::as_it_is();
+    for (group, incarnation) in groups {
+        let Some(record) = state.groups.get_mut(group) else { continue };
+        if record.restart_grace.get(&node).is_some_and(|grace| grace.incarnation == *incarnation) {
+            record.restart_grace.remove(&node);
+            // Later leases require this revision, so no daemon renews a gate by a grace period that has ended.
+            accepted = Accepted::quietly().owned();
+        }
+    }
+    accepted
+}
+
+/// Whether the node is expected back at `now`, so that its copy must not be revoked yet.
+///
+/// This compares the wall clocks of two nodes. An error only delays a takeover or interrupts the group: the wait for the
+/// takeover includes the grace period in any case.
+pub(super) fn defers_revocation(
+    record: &GroupRecord,
+    node: NodeId,
+    generation: Generation,
+    now: Timestamp,
+) -> bool {
+    record.restart_grace_of(node, generation).is_some_and(|grace| {
+        u128::from(now.unix_ms().abs_diff(grace.since.unix_ms())) < RestartGrace::PERIOD.as_millis()
+    })
+}
+
+/// Removes the grace periods of ownerships that no longer exist.
+pub(super) fn remove_stale(record: &mut GroupRecord) {
+    let GroupRecord { copies, restart_grace, .. } = record;
+    restart_grace
+        .retain(|node, grace| copies.get(node).is_some_and(|copy| copy.generation == grace.generation));
+}

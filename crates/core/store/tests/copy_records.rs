@@ -1,0 +1,199 @@
+//! The records that an owner keeps true: the needs of its copies, and their restart grace periods.
+
+#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+
+use model::stored::{
+    Actor, ClusterRecord, ClusterState, Command, CopyStage, GroupRecord, Outcome, Proposal, RestartGrace,
+};
+use model::{ClusterId, Generation, GroupName, Incarnation, NodeId, RequestId, Revision, Secret, Timestamp};
+use serde_json::json;
+
+const DAEMON: Incarnation = Incarnation([1; 8]);
+const APP: (&str, &str, &str) = ("app", "process", "process");
+const DISK: (&str, &str, &str) = ("disk", "physical-disk", "process");
+
+/// Two nodes, and a clone `web` of which each owns a copy in the generation of its own number.
+struct Database {
+    state: ClusterState,
+    now_ms: u64,
+    requests: u128,
+}
+
+fn web() -> GroupName {
+    "web".parse().unwrap()
+}
+
+fn copy(generation: u64) -> Vec<(GroupName, Generation)> {
+    vec![(web(), Generation(generation))]
+}
+
+impl Database {
+    fn new(resources: &[(&str, &str, &str)]) -> Self {
+        let member = |name| {
+            json!({"name": name, "endpoints": [], "certificate": "", "protocol": {"min": 3, "max": 3},
+                "software": "1.0.0", "joined": "2026-01-01T00:00:00.000Z", "confirmed": true, "incarnation": DAEMON})
+        };
+        let mut state: ClusterState =
+            serde_json::from_value(json!({"nodes": {"1": member("n1"), "2": member("n2")}})).unwrap();
+        state.cluster = Some(ClusterRecord {
+            id: ClusterId([1; 16]),
+            name: "shop".parse().unwrap(),
+            formed: Timestamp::default(),
+            ca_certificate: String::new(),
+            ca_key: Secret::new(""),
+            heartbeat_key: Secret::new(""),
+        });
+        let mut database = Self { state, now_ms: 1_000_000, requests: 0 };
+        database.configure(resources);
+        database.own(1);
+        database.own(2);
+        database
+    }
+
+    /// Returns whether the command was accepted, and the number of its events.
+    fn apply(&mut self, actor: Actor, command: Command) -> (bool, usize) {
+        self.requests += 1;
+        let (request, at) = (RequestId(self.requests.to_be_bytes()), Timestamp::from_unix_ms(self.now_ms));
+        let (outcome, events) =
+            store::machine::apply(&mut self.state, &Proposal { request, at, actor, command });
+        (matches!(outcome, Outcome::Done { .. }), events.len())
+    }
+
+    fn by_node(&mut self, command: Command) -> bool {
+        self.apply(Actor::Node("n1".parse().unwrap()), command).0
+    }
+
+    /// Configures resources by name, type and `exclusive`. Returns the number of events.
+    fn configure(&mut self, resources: &[(&str, &str, &str)]) -> usize {
+        let resources =
+            resources.iter().map(|(name, kind, it)| json!({"name": name, "type": kind, "exclusive": it}));
+        let group =
+            json!({"name": "web", "policy": {"clones": {}}, "resources": resources.collect::<Vec<_>>()});
+        let spec = serde_json::from_value(json!({"groups": [group]})).unwrap();
+        let command = Command::Configure {
+            cluster: "shop".parse().unwrap(),
+            spec,
+            text: String::new(),
+            if_revision: None,
+        };
+        let (is_done, events) = self.apply(Actor::Local { node: "n1".parse().unwrap(), uid: 0 }, command);
+        assert!(is_done);
+        events
+    }
+
+    fn own(&mut self, node: u64) {
+        let if_generation = self.state.last_generation;
+        assert!(self.by_node(Command::Own {
+            group: web(),
+            node: NodeId(node),
+            if_generation,
+            failover: false
+        }));
+    }
+
+    fn confirm(&mut self, node: u64, generation: u64, as_of: Revision) -> bool {
+        self.by_node(Command::ConfirmConfiguration { node: NodeId(node), copies: copy(generation), as_of })
+    }
+
+    fn begin_grace(&mut self, incarnation: Incarnation) {
+        assert!(self.by_node(Command::BeginRestartGrace { node: NodeId(1), incarnation, copies: copy(1) }));
+    }
+
+    fn revoke(&mut self) -> bool {
+        self.by_node(Command::Revoke { node: NodeId(1), copies: copy(1) })
+    }
+
+    fn record(&self) -> &GroupRecord {
+        &self.state.groups[&web()]
+    }
+
+    fn needs(&self, node: u64) -> Vec<String> {
+        let needs = self.record().copies[&NodeId(node)].needs.iter();
+        needs.map(|need| format!("{} {}", need.resource, need.exclusive.as_str())).collect()
+    }
+}
+
+#[test]
+fn each_copy_keeps_its_needs_until_its_own_node_confirms() {
+    let mut database = Database::new(&[APP, DISK]);
+    database.configure(&[("app", "process", "gate")]);
+    let as_of = database.state.revision;
+    assert!(database.confirm(1, 1, as_of));
+    assert_eq!(database.needs(1), ["app gate"]);
+    assert_eq!(database.needs(2), ["app process", "disk process"]);
+    assert_eq!(database.record().former[0].stopped_on, [NodeId(1)].into());
+    assert_eq!(database.state.owned_as_of, database.state.revision, "later leases require it");
+    let once = database.state.revision;
+    assert!(database.confirm(1, 1, as_of));
+    assert_eq!(database.state.revision, once, "a repeated confirmation changes nothing");
+    assert!(database.confirm(2, 2, as_of));
+    assert_eq!((database.needs(2), database.record().former.len()), (database.needs(1), 0));
+}
+
+#[test]
+fn a_late_confirmation_is_refused_even_if_the_configuration_is_the_same_again() {
+    let mut database = Database::new(&[APP, DISK]);
+    database.configure(&[APP]);
+    let as_of = database.state.revision;
+    for resources in [&[APP, DISK][..], &[APP]] {
+        database.configure(resources);
+        assert!(!database.confirm(1, 1, as_of));
+        assert_eq!(database.needs(1), ["app process", "disk process"]);
+    }
+    assert!(!database.confirm(1, 1, database.state.revision.next()), "a revision that does not exist");
+}
+
+#[test]
+fn a_confirmation_for_another_or_a_revoked_ownership_changes_nothing() {
+    let mut database = Database::new(&[APP, DISK]);
+    database.configure(&[APP]);
+    assert!(database.revoke());
+    let (before, as_of) = (database.record().clone(), database.state.revision);
+    for (node, generation) in [(1, 1), (2, 1), (3, 2)] {
+        database.confirm(node, generation, as_of);
+        assert_eq!(*database.record(), before);
+    }
+}
+
+#[test]
+fn a_gate_on_storage_is_accepted_with_an_event() {
+    let mut database = Database::new(&[APP]);
+    assert_eq!(database.configure(&[("vg", "ocf:heartbeat:LVM", "gate")]), 2);
+    assert_eq!(database.configure(&[("vg", "ocf:heartbeat:LVM", "process")]), 1);
+}
+
+#[test]
+fn a_copy_is_not_revoked_during_its_grace_period() {
+    let mut database = Database::new(&[APP]);
+    database.begin_grace(DAEMON);
+    database.now_ms += u64::try_from(RestartGrace::PERIOD.as_millis()).unwrap() - 1;
+    assert!(!database.revoke());
+    database.now_ms += 1;
+    assert!(database.revoke());
+    assert_eq!(database.record().copies[&NodeId(1)].stage, CopyStage::Revoked);
+    assert_eq!(database.record().restart_grace.len(), 1, "the takeover still waits for it");
+    assert!(database.by_node(Command::Release { node: NodeId(1), copies: copy(1) }));
+    assert!(database.record().restart_grace.is_empty());
+}
+
+#[test]
+fn no_grace_period_begins_for_a_previous_daemon_or_after_the_revocation() {
+    let mut database = Database::new(&[APP]);
+    database.begin_grace(Incarnation([9; 8]));
+    assert!(database.revoke());
+    database.begin_grace(DAEMON);
+    assert!(database.record().restart_grace.is_empty());
+}
+
+#[test]
+fn a_late_end_of_an_earlier_grace_period_leaves_the_current_one() {
+    let mut database = Database::new(&[APP]);
+    database.begin_grace(DAEMON);
+    for (incarnation, left) in [(Incarnation([9; 8]), 1), (DAEMON, 0)] {
+        assert!(
+            database
+                .by_node(Command::EndRestartGrace { node: NodeId(1), groups: vec![(web(), incarnation)] })
+        );
+        assert_eq!(database.record().restart_grace.len(), left);
+    }
+}

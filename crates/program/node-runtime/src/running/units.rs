@@ -1,0 +1,136 @@
+//! The cgroups in which systemd services are gated.
+//!
+//! A service that the cluster starts runs in a slice of its own, which has the gate. A service that was already running
+//! cannot be moved there, because its sockets belong to the cgroup in which they were created. So that cgroup gets a second
+//! gate with the same deadline, until the service stops.
+
+use resource_api::ResourceId;
+use resource_api::unit_note::UnitNote;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+/// The services on a node whose systemd slices can be gated.
+pub(super) struct Units {
+    /// The root of the cgroup hierarchy.
+    root: PathBuf,
+    /// The directory of systemd's slices.
+    slices: PathBuf,
+    /// The directory of the monitor's notes.
+    run_dir: PathBuf,
+    adopted: BTreeMap<ResourceId, Adopted>,
+    /// The running services that are behind a gate, as `GROUP/RESOURCE`.
+    pub(super) covered: BTreeSet<String>,
+    /// The running services that a socket starts.
+    pub(super) socket_activated: BTreeSet<String>,
+}
+
+/// The cgroup of a service that runs outside its slice.
+pub(super) struct Adopted {
+    pub(super) cgroup: PathBuf,
+    /// The latest deadline was written to its gate.
+    pub(super) is_gated: bool,
+}
+
+impl Units {
+    /// Finds systemd's slices on the file system of `cgroup`. Returns `None` without systemd, or if they cannot be gated.
+    pub(super) fn find(cgroup: &Path, run_dir: &Path) -> Option<Self> {
+        let device = std::fs::metadata(cgroup).ok()?.dev();
+        let is_same = |dir: &&Path| std::fs::metadata(dir).is_ok_and(|other| other.dev() == device);
+        let root = cgroup.ancestors().take_while(is_same).last()?;
+        // Process 1 is in a scope beside the slices.
+        let of_init = std::fs::read_to_string("/proc/1/cgroup").ok()?;
+        let of_init =
+            of_init.lines().find_map(|line| line.strip_prefix("0::")?.strip_suffix("/init.scope"))?;
+        let slices = root.join(of_init.trim_start_matches('/'));
+        // Only an attempt shows whether cgroups can be created. One that cannot be gated would keep its group from starting.
+        let trial = slices.join(format!("steadfast-trial-{}", std::process::id()));
+        std::fs::create_dir(&trial).and_then(|()| std::fs::remove_dir(&trial)).ok()?;
+        Some(Self::new(root, slices, run_dir))
+    }
+
+    fn new(root: &Path, slices: PathBuf, run_dir: &Path) -> Self {
+        Self {
+            root: root.to_owned(),
+            slices,
+            run_dir: run_dir.to_owned(),
+            adopted: BTreeMap::new(),
+            covered: BTreeSet::new(),
+            socket_activated: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn slice(&self, id: &ResourceId) -> PathBuf {
+        self.slices.join(id.slice_folder())
+    }
+
+    pub(super) fn adopted(&mut self, id: &ResourceId) -> Option<&mut Adopted> {
+        self.adopted.get_mut(id)
+    }
+
+    pub(super) fn forget(&mut self, id: &ResourceId) -> Option<Adopted> {
+        self.adopted.remove(id)
+    }
+
+    /// Reads the monitor's note about a service, and tracks its cgroup for as long as that exists.
+    pub(super) fn read_note(&mut self, id: &ResourceId) -> Option<UnitNote> {
+        let content = std::fs::read_to_string(UnitNote::path(&self.run_dir, id)).ok();
+        let note = content.as_deref().and_then(UnitNote::parse);
+        if let Some(UnitNote::Adopted(path)) = &note {
+            let cgroup = self.root.join(path.trim_start_matches('/'));
+            self.adopted.entry(id.clone()).or_insert(Adopted { cgroup, is_gated: false });
+        }
+        if self.adopted.get(id).is_some_and(|adopted| !adopted.cgroup.is_dir()) {
+            self.adopted.remove(id);
+        }
+        note
+    }
+
+    /// Determines which of these running services, each with the name of its unit, are behind a gate.
+    pub(super) fn scan(&mut self, services: Vec<(ResourceId, String)>) {
+        self.covered.clear();
+        self.socket_activated.clear();
+        for (id, unit) in services {
+            let is_in_slice = self.slice(&id).join(unit).is_dir();
+            if self.read_note(&id) == Some(UnitNote::SocketActivated) {
+                self.socket_activated.insert(id.to_string());
+            } else if self.adopted.get(&id).map_or(is_in_slice, |adopted| adopted.is_gated) {
+                self.covered.insert(id.to_string());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Scans a service with this note, after its adopted cgroup was gated if it has one.
+    fn scanned(note: &str, cgroup: &str) -> (usize, usize) {
+        let dir = tempfile::tempdir().unwrap();
+        let id = ResourceId { group: "web".parse().unwrap(), resource: "proxy".parse().unwrap() };
+        let mut units = Units::new(dir.path(), dir.path().to_owned(), dir.path());
+        std::fs::create_dir_all(dir.path().join(cgroup)).unwrap();
+        std::fs::create_dir_all(dir.path().join("units")).unwrap();
+        std::fs::write(UnitNote::path(dir.path(), &id), note).unwrap();
+        let services = || vec![(id.clone(), "haproxy.service".to_owned())];
+        units.scan(services());
+        if let Some(adopted) = units.adopted(&id) {
+            adopted.is_gated = true;
+            assert!(units.covered.is_empty(), "it is covered only once the gate is written");
+        }
+        units.scan(services());
+        (units.covered.len(), units.socket_activated.len())
+    }
+
+    #[test]
+    fn a_service_is_covered_in_its_slice_or_in_a_gated_cgroup_of_its_own() {
+        let (adopted, outside) = ("/system.slice/haproxy.service", "system.slice/haproxy.service");
+        assert_eq!(scanned(adopted, outside), (1, 0));
+        assert_eq!(scanned(adopted, "steadfast.slice/steadfast-web:proxy.slice/haproxy.service"), (1, 0));
+        assert_eq!(scanned("socket-activated", outside), (0, 1));
+        for bad in ["", "{", "/", "/system.slice"] {
+            assert_eq!(scanned(bad, outside), (0, 0), "{bad}");
+        }
+    }
+}

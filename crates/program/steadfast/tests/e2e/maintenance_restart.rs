@@ -1,0 +1,89 @@
+//! A group in maintenance mode keeps running while the daemon of its node restarts.
+
+use crate::e2e::cluster::{NAME, Node, eventually};
+use crate::e2e::failover::{ADDRESS, is_online_on};
+use crate::e2e::reconfiguration::{FILE, starts, systemctl, takeover_ms, wait_until_gated, with_systemd};
+use api::NodeState;
+use events::{GroupsLeftRunning, ResourceStoppedWithoutDaemon, WatchdogArmed};
+use lab::{Breed, Init, Network};
+
+/// Starts the daemon by the packaged unit.
+fn start_unit(node: Node<'_>) {
+    let command = format!("{} --config /steadfast/steadfast.toml run", env!("CARGO_BIN_EXE_steadfast"));
+    let unit = include_str!("../../../../../packaging/steadfast.service");
+    // The state directory of the package is on the disk of the machine that runs the test.
+    let unit = unit.replace("/usr/bin/steadfast run", &command).replace("\nStateDirectory", "\n#");
+    node.write_file(&format!("{}/steadfast.service", Init::UNITS), unit);
+    systemctl(node, "start steadfast");
+}
+
+fn is_running(node: Node<'_>) -> bool {
+    node.host().command("pgrep").args(["-xf", "sleep 1000"]).output().unwrap().status.success()
+}
+
+#[test]
+fn the_group_outlasts_a_restart_and_a_stop_that_is_longer_than_lease_and_watchdog() {
+    let Some(cluster) = with_systemd(test_name!()) else { return };
+    let [n1, n2, n3, client] = cluster.all();
+    let _watchdog = match n3.host().watchdog("/run/watchdog", Breed::default()) {
+        Ok(watchdog) => watchdog,
+        Err(error) => return lab::skip(test_name!(), &error.to_string()),
+    };
+    let watchdog = "watchdog = \"/run/watchdog\"\nwatchdog_timeout = \"2s\"\n";
+    n3.configure(&format!("{}{watchdog}", n3.usual_config()));
+    [n1, n2, n3].into_iter().for_each(start_unit);
+    n3.ok(&format!("init --name {NAME}"));
+    n1.join(n3);
+    n2.join(n3);
+    cluster.settled(&[n1, n2, n3]);
+    n3.tells(WatchdogArmed::ENTRY);
+    n1.apply(&format!("{FILE}exclusive = \"process\"\n")).ok();
+    is_online_on(n1, "web", "n3");
+    let usual = || takeover_ms(n1).is_some_and(|ms| ms < 15_000);
+    eventually("the watchdog protects the group", usual);
+    let referee = client.host().watch_address(ADDRESS, Network::First).unwrap();
+    eventually("n3 answers", || referee.latest() == Some(3));
+
+    n1.ok("maintenance on");
+    systemctl(n3, "restart steadfast");
+    n3.tells(GroupsLeftRunning::ENTRY);
+    eventually("the grace period has ended", usual);
+
+    n1.ok("maintenance on web");
+    n1.ok("maintenance off");
+    systemctl(n3, "stop steadfast");
+    n1.until("n3 has been down for longer than its watchdog's timeout", |status| {
+        let is_down = status.nodes.iter().any(|node| node.name == "n3" && node.state == NodeState::Down);
+        let silence =
+            |text: &str| text.strip_prefix("not heard from for ")?.strip_suffix(" s")?.parse::<u64>().ok();
+        is_down && status.alarms.iter().any(|alarm| silence(&alarm.text).is_some_and(|seconds| seconds >= 4))
+    });
+    systemctl(n3, "start steadfast");
+    eventually("the grace period has ended again", usual);
+    is_online_on(n1, "web", "n3");
+    assert!(starts(n3) == 1 && is_running(n3));
+    let verdict = referee.end();
+    assert_eq!((verdict.owners(), verdict.several().len()), (vec![3], 0));
+    assert_eq!(n3.events_with_id(events::GroupLeaseExpired::ENTRY.id), []);
+}
+
+#[test]
+fn a_daemon_that_is_killed_leaves_only_its_lease_and_the_stopped_group_is_reported() {
+    let cluster = formed!(3);
+    let [n1, _, n3] = cluster.all();
+    n1.apply(FILE).ok();
+    is_online_on(n1, "web", "n3");
+    n1.ok("maintenance on");
+    n3.stop();
+    assert!(is_running(n3) && takeover_ms(n1).is_none_or(|ms| ms > 45_000));
+    n3.start();
+    wait_until_gated(n1);
+    n3.kill();
+    eventually("the monitor stops the process", || !is_running(n3));
+    n3.start();
+    n3.tells(ResourceStoppedWithoutDaemon::ENTRY);
+    n1.until("the group is offline", |status| status.groups[0].state == "offline");
+    n1.ok("maintenance off");
+    is_online_on(n1, "web", "n3");
+    assert_eq!(starts(n3), 2);
+}
