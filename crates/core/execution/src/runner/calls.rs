@@ -240,7 +240,10 @@ impl Runner {
                 self.probed(clock, group, one, outcome);
                 self.tell_of_stray(group, one);
             }
-            Verb::Online if outcome.is_good() => self.is_online(group, one, None, outcome),
+            Verb::Online if outcome.is_good() => {
+                unit.begin_probation(clock.boot);
+                self.is_online(group, one, None, outcome);
+            }
             Verb::Online => self.suspect(clock, group, one, true, outcome),
             Verb::Validate => self.validated(clock, group, one, outcome),
             Verb::Offline if stopped(outcome) => self.is_offline(group, one),
@@ -275,6 +278,9 @@ impl Runner {
         if unit.call.is_some() {
             unit.look_again |= !outcome.is_good();
             return;
+        }
+        if unit.state.serves() && !outcome.is_good() {
+            unit.fail_probation(clock.boot);
         }
         match (unit.state, outcome.verdict) {
             (State::Online | State::Changed, Verdict::Running { role }) => {
@@ -422,7 +428,7 @@ impl Runner {
         unit.state = State::Failed;
         unit.text.clone_from(&reason);
         unit.note_stop_reason(&format!("it failed: {reason}"));
-        let reason = match unit.newcomer.as_mut().filter(|_| at_start) {
+        let reason = match unit.newcomer.as_mut() {
             Some(newcomer) => {
                 newcomer.failed(clock.boot);
                 reason_of_newcomer(&reason)

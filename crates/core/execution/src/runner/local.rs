@@ -78,6 +78,8 @@ pub(super) struct Unit {
     pub(super) obstacle: Option<Obstacle>,
     /// It is new in a group that runs.
     pub(super) newcomer: Option<Newcomer>,
+    /// It was a newcomer until its start, and becomes one again if it fails before this moment.
+    pub(super) probation: Option<(Newcomer, Moment)>,
     /// It was added to a running group and has not run yet, so no running resource uses it.
     pub(super) is_added: bool,
     /// It had a gate while it was running. That gate is renewed until the resource stops, even if the configuration no
@@ -110,6 +112,7 @@ impl Unit {
             suspect: None,
             obstacle: None,
             newcomer: None,
+            probation: None,
             is_added: false,
             keeps_gate: false,
             stop_reason: None,

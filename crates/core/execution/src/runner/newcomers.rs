@@ -16,6 +16,10 @@ use std::time::Duration;
 /// The shortest and the longest pause before another try. Between them it is as long as the trouble has lasted.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
+/// A new resource that fails within this time after its start has failed to start. A program with a wrong configuration
+/// typically exits a moment after it was started.
+const PROBATION: Duration = Duration::from_secs(3);
+
 /// The tries to start a resource that is new in a group that runs.
 #[derive(Debug, Default)]
 pub(super) struct Newcomer {
@@ -37,6 +41,16 @@ impl Newcomer {
 }
 
 impl Unit {
+    /// Its start has succeeded.
+    pub(super) fn begin_probation(&mut self, now: Moment) {
+        self.probation = self.newcomer.take().map(|newcomer| (newcomer, now.plus(PROBATION)));
+    }
+
+    /// It has failed while running. During its probation it becomes a newcomer again.
+    pub(super) fn fail_probation(&mut self, now: Moment) {
+        self.newcomer = self.probation.take().filter(|(_, until)| now < *until).map(|(newcomer, _)| newcomer);
+    }
+
     /// It is stopped, and to be started after a pause.
     pub(super) fn is_paused(&self) -> bool {
         self.newcomer.is_some()

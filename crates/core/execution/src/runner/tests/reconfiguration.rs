@@ -236,3 +236,20 @@ fn every_restart_is_reported_once_with_its_first_cause() {
     }
     assert_eq!(world.notices(), [Notice::LeaseExpired(group("web"))]);
 }
+
+#[test]
+fn a_new_resource_that_exits_right_after_its_start_does_not_count_against_its_group() {
+    for (beats, is_newcomer) in [(5, true), (6, false)] {
+        let mut world = TestNode::running(&spec(&[("d", "dummy")]));
+        world.owned(3, &spec(&[("d", "dummy"), ("new", "process")]), Some(1));
+        world.answer(&Outcome::not_running());
+        world.order(Action::Start, Some("new"), 1).unwrap();
+        world.answer(&Outcome::done());
+        for _ in 0..beats {
+            world.next_beat();
+        }
+        world.runner.noticed(world.clock, &id("new"), &Outcome::not_running());
+        let failures = &world.runner.report(0).groups[&group("web")].failures;
+        assert_eq!(crate::order::is_of_newcomer(&failures[0].reason), is_newcomer);
+    }
+}
