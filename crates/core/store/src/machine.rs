@@ -129,19 +129,14 @@ fn decide(state: &mut ClusterState, asked: Asked, command: &Command) -> Verdict 
         Command::EndSessions {} => Ok(credentials::end_sessions(state, &asked)),
         // Decided above.
         Command::Form { .. } => Err(Rejection::AlreadyFormed),
-        Command::Configure { cluster: given, spec, text, if_revision } => configure::configure(
-            state,
-            &asked,
-            &cluster,
-            &configure::NewConfiguration { given, spec, text, if_revision },
-        ),
+        Command::Configure { cluster: given, spec, text, if_revision } => {
+            let wanted = configure::NewConfiguration { given, spec, text, if_revision };
+            configure::configure(state, &asked, &cluster, &wanted)
+        }
         Command::CreateToken { token, secret_hash, node, expires, witness } => {
             let (node, expires, witness) = (node.as_ref(), *expires, *witness);
-            tokens::create(
-                state,
-                &asked,
-                &tokens::NewToken { id: *token, secret_hash, node, expires, witness },
-            )
+            let token = tokens::NewToken { id: *token, secret_hash, node, expires, witness };
+            tokens::create(state, &asked, &token)
         }
         Command::Admit { token, secret_hash, node } => {
             admission::admit(state, &asked, *token, secret_hash, node, Part::Node)
@@ -179,13 +174,8 @@ fn decide(state: &mut ClusterState, asked: Asked, command: &Command) -> Verdict 
             ownership::confirm_down(state, &asked, node, *incarnation)
         }
         Command::RecordFailure { group, resource, node, at_start, reason } => {
-            let failure = FailureRecord {
-                resource: resource.clone(),
-                node: *node,
-                at: asked.at,
-                at_start: *at_start,
-                reason: reason.clone(),
-            };
+            let (resource, reason) = (resource.clone(), reason.clone());
+            let failure = FailureRecord { resource, node: *node, at: asked.at, at_start: *at_start, reason };
             Ok(wanted_state::record_failure(state, group, failure))
         }
         Command::SetAttribute { node, name, value } => attributes::set(state, *node, name, value.as_ref()),
