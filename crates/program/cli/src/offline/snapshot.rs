@@ -133,6 +133,31 @@ pub(super) fn read(text: &str, name: &str) -> Result<Snapshot, Failure> {
     Ok(snapshot)
 }
 
+/// The states of a group's resources, which a status gives once for all of its nodes.
+fn resource_states(
+    group: &Group,
+    name: &GroupName,
+    spec: &ClusterSpec,
+    notes: &mut Vec<String>,
+) -> BTreeMap<ResourceName, State> {
+    let configured = spec.group(name).map(|group| &*group.resources).unwrap_or_default();
+    let Some(shown) = &group.resources else {
+        let of_group = state(group.state.as_deref(), &group.name, notes);
+        return configured.iter().map(|resource| (resource.name.clone(), of_group)).collect();
+    };
+    let mut states = BTreeMap::new();
+    for resource in shown {
+        let path = format!("{name}/{}", resource.name);
+        match configured.iter().find(|known| known.name.as_str() == resource.name) {
+            Some(known) => {
+                states.insert(known.name.clone(), state(resource.state.as_deref(), &path, notes));
+            }
+            None => notes.push(format!("resource `{path}` is not in the file: it is left out")),
+        }
+    }
+    states
+}
+
 impl Snapshot {
     /// What is known, at the moment `as_of_ms`, with a sentence for everything that was not understood.
     pub(super) fn view(&self, spec: &ClusterSpec, as_of_ms: u64) -> (View, Vec<String>) {
@@ -183,26 +208,7 @@ impl Snapshot {
         if group.owner.is_empty() {
             return GroupView::default();
         }
-        let of_file = spec.group(name).map(|group| &*group.resources).unwrap_or_default();
-        let mut resources: BTreeMap<ResourceName, State> = BTreeMap::new();
-        match &group.resources {
-            Some(shown) => {
-                for one in shown {
-                    let path = format!("{name}/{}", one.name);
-                    match of_file.iter().find(|known| known.name.as_str() == one.name) {
-                        Some(known) => {
-                            resources.insert(known.name.clone(), state(one.state.as_deref(), &path, notes));
-                        }
-                        None => notes.push(format!("resource `{path}` is not in the file: it is left out")),
-                    }
-                }
-            }
-            // Nothing is said of any: then the group's own word holds for each.
-            None => {
-                let word = state(group.state.as_deref(), &group.name, notes);
-                resources.extend(of_file.iter().map(|one| (one.name.clone(), word)));
-            }
-        }
+        let resources = resource_states(group, name, spec, notes);
         // A status of the first release names no roles: there the first owner is the primary.
         let has_primary = spec.group(name).is_some_and(GroupSpec::has_primaries)
             && resources.values().all(|state| state.serves());
