@@ -32,15 +32,16 @@ fn of_two_survivors_the_one_with_the_newest_log_is_forced_and_the_other_follows(
     n1.apply(FILE).ok();
     n1.ok("group move web --to n1");
 
-    // n4 misses a change that n3 has. It stays down until n3 has no quorum and cannot pass the change on.
+    // n4 misses a change that n3 has. Both are restarted without a quorum, so n3 does not lead and pass it on.
     let latest = format!("{FILE}# n4 lacks this\n");
     n4.kill();
     n3.apply(&latest).ok();
     eventually("n3 has applied it", || n3.ok("export") == latest);
+    n3.kill();
     for lost in [n1, n2, witness] {
         lost.host().kill().unwrap();
     }
-    n3.until("all others are silent", |status| status.quorum.present == 1);
+    n3.start();
     n4.start();
     for node in [n3, n4] {
         node.until("two of five", |status| status.quorum.present == 2 && !status.quorum.has);
