@@ -5,7 +5,7 @@
 use model::{Generation, GroupName, Incarnation, NodeId, ResourceName, Revision, Timestamp};
 use planner::{Action, State};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A step for a node.
@@ -67,6 +67,9 @@ pub struct CopyReport {
     /// Failures that are not in the database yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<FailureSeen>,
+    /// Resources that were added while it ran, and have not run yet. Leaders before protocol 3 ignore them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub added: BTreeSet<ResourceName>,
 }
 
 impl CopyReport {

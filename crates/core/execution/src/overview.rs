@@ -39,6 +39,7 @@ pub fn groups(
             failovers: record.failovers.iter().map(|at| at.unix_ms()).collect(),
             kept_if_lost: BTreeMap::new(),
             data_on: home(state, spec, record),
+            added: known.added(spec, record),
         };
         (spec.name.clone(), view)
     });
@@ -120,6 +121,28 @@ struct Sources<'a> {
 impl Sources<'_> {
     fn is_there(&self, node: NodeId) -> bool {
         self.standing.get(&node).is_some_and(|standing| !matches!(standing, Standing::Down))
+    }
+
+    /// The resources that were added while the group ran on each node. A node that may not have applied the latest
+    /// configuration yet cannot report them, so there every resource counts that its report lacks.
+    fn added(
+        &self,
+        spec: &GroupSpec,
+        record: &GroupRecord,
+    ) -> BTreeMap<NodeName, BTreeSet<model::ResourceName>> {
+        let of_node = |node: &NodeId| {
+            let report = self.reports.latest(*node).filter(|_| self.is_there(*node))?;
+            let copy = report.groups.get(&spec.name)?;
+            let is_behind =
+                report.revision < self.state.requested && copy.resources.values().any(|it| it.state.serves());
+            let names = spec.resources.iter().map(|resource| &resource.name);
+            let added = names.filter(|name| {
+                copy.added.contains(*name) || (is_behind && !copy.resources.contains_key(*name))
+            });
+            let added: BTreeSet<_> = added.cloned().collect();
+            Some((name(self.state, *node).filter(|_| !added.is_empty())?, added))
+        };
+        record.copies.keys().filter_map(of_node).collect()
     }
 
     /// Where anything of a group may be, in the order of joining.

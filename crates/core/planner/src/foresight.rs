@@ -199,6 +199,7 @@ pub(crate) fn settled_by(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
         };
         let copies = report.places.iter().filter_map(instance).collect();
         known.copies = copies;
+        known.added.clear();
     }
     then
 }

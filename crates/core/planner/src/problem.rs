@@ -4,6 +4,7 @@
 //! what is where, what failed too often. Names that lead nowhere (the file is checked elsewhere, a view
 //! may be older than the file) are left out, so that a plan can be made from anything.
 
+pub(crate) mod added;
 mod build;
 mod circles;
 mod failures;

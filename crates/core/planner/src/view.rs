@@ -9,7 +9,7 @@ use crate::FailoverConditions;
 use model::desired::{Date, Day, GroupSpec, OnFail, ResourceSpec};
 use model::{GroupName, NodeName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// Everything that is known.
@@ -141,6 +141,16 @@ pub struct NotReady {
     pub degree: Degree,
 }
 
+impl NotReady {
+    /// Whether it applies to this resource of a group.
+    pub(crate) fn concerns(&self, group: &GroupName, resource: &ResourceSpec) -> bool {
+        match &self.resource {
+            None => self.kind == resource.kind,
+            Some(path) => path.split_once('/') == Some((group.as_str(), resource.name.as_str())),
+        }
+    }
+}
+
 /// The degree to which a node is not ready.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -189,6 +199,9 @@ pub struct GroupView {
     /// The node whose own disk has its data: it runs on no other, unless an administrator asks for that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_on: Option<NodeName>,
+    /// For each node: the resources that were added while the group ran there, and have not run yet.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub added: BTreeMap<NodeName, BTreeSet<ResourceName>>,
 }
 
 /// A group on a node: the only one, or one of a clone's.

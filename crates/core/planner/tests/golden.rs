@@ -80,6 +80,7 @@ fn sample() -> View {
         failovers: vec![1_795_348_700_000],
         kept_if_lost: [("n3".parse().unwrap(), "no watchdog".to_owned())].into(),
         data_on: Some("n1".parse().unwrap()),
+        added: BTreeMap::new(),
     };
     View {
         only_voter: None,

@@ -13,8 +13,6 @@ pub mod fencing;
 pub mod reachability;
 mod steps;
 
-pub use execution::takeover_wait as lease;
-
 use crate::leases::Leases;
 use crate::node::Node;
 use crate::planning::{self, view};

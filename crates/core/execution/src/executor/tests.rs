@@ -175,7 +175,7 @@ impl Promoting {
             promoting: role == "promoting",
             promotion: score.parse().ok(),
             resources: serde_json::from_str(r#"{"d": {"state": "online"}}"#).unwrap(),
-            failures: Vec::new(),
+            ..Default::default()
         };
         self.reports.take(crate::order::Report {
             node: NodeId(node),

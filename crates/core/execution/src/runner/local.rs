@@ -259,6 +259,7 @@ impl Local {
             let state = if self.recovers_locally(unit) { State::Starting } else { unit.state };
             (name.clone(), ResourceReport { state, text: unit.text.clone() })
         };
+        let added = self.units.iter().filter(|(_, unit)| unit.is_added && self.opened.is_some());
         CopyReport {
             open: self.opened.map(|opened| opened.generation),
             primary: self.primary,
@@ -266,6 +267,7 @@ impl Local {
             promotion: self.promotion(),
             resources: shown.map(one).collect(),
             failures: self.failures.clone(),
+            added: added.map(|(name, _)| name.clone()).collect(),
         }
     }
 }

@@ -223,7 +223,8 @@ fn starts<'a>(
     draft: &mut Draft<'a>,
 ) -> IndexVec<ResourceIx, Option<usize>> {
     let mut starts = IndexVec::filled(group.spec.resources.len(), None);
-    for (resource, one) in group.resources() {
+    let waiting = crate::problem::added::waiting(problem, group, node);
+    for (resource, one) in group.resources().filter(|(resource, _)| !waiting.contains(resource)) {
         let ignored = one.policy.on_fail == OnFail::Ignore
             && copy.is_some_and(|copy| copy.states[resource] == State::Failed)
             && kept.is_some_and(|kept| kept.stopped(resource).is_none());

@@ -83,16 +83,13 @@ fn reason(problem: &Problem<'_>, ix: GroupIx, node: NodeIx, is_here: bool) -> Op
         let runs = copy.is_some_and(|copy| copy.states[resource].serves());
         // What is optional, and given up here, will not be started here either.
         let given_up = || one.policy.optional && worn_resource(problem, group, resource, node).is_some();
-        if runs || one.policy.unmanaged || given_up() {
+        let waits = || is_here && crate::problem::added::obstacle(problem, group, resource, node).is_some();
+        if runs || one.policy.unmanaged || given_up() || waits() {
             continue;
         }
-        let speaks_of_it = |reason: &&crate::view::NotReady| match &reason.resource {
-            None => reason.kind == one.kind,
-            Some(path) => path.split_once('/').is_some_and(|(in_group, name)| {
-                in_group == group.name().as_str() && name == one.name.as_str()
-            }),
-        };
-        for (place, reason) in reasons.iter().enumerate().filter(|(_, reason)| speaks_of_it(reason)) {
+        for (place, reason) in
+            reasons.iter().enumerate().filter(|(_, reason)| reason.concerns(group.name(), one))
+        {
             if worst.is_none_or(|(degree, _)| reason.degree > degree) {
                 worst = Some((reason.degree, Bar::NotReady(resource, place)));
             }

@@ -26,6 +26,7 @@ static NOTHING_KNOWN: GroupView = GroupView {
     failovers: Vec::new(),
     kept_if_lost: BTreeMap::new(),
     data_on: None,
+    added: BTreeMap::new(),
 };
 
 /// Names, and where they are.

@@ -211,11 +211,25 @@ fn placed(
         (_, None) if continuity.interrupted(ix).is_some() => recovers(&decision, continuity),
         _ => decision.starts(),
     };
+    let sentence =
+        sentence + &places.iter().find_map(|at| waiting_resource(problem, ix, at.node)).unwrap_or_default();
     let wanted = group.clones.map_or(0, |clones| clones.primaries as usize);
     match places.iter().filter(|at| at.primary).count() {
         primaries if primaries < wanted => format!("{sentence}; {}", no_primary(problem, ix)),
         _ => sentence,
     }
+}
+
+/// A clause about an added resource that waits on a node.
+fn waiting_resource(problem: &Problem<'_>, ix: GroupIx, node: NodeIx) -> Option<String> {
+    let group = &problem.groups[ix];
+    group.resources().find_map(|(resource, spec)| {
+        let reason = &crate::problem::added::obstacle(problem, group, resource, node)?.reason;
+        Some(format!(
+            "; the new resource `{}` cannot run on {}: {reason}",
+            spec.name, problem.nodes[node].name
+        ))
+    })
 }
 
 /// What is done with a group that stays where it is.

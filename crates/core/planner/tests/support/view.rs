@@ -18,6 +18,7 @@
 //! web offline, web maintenance, web asked n2
 //! web failed ip n1 4 times               a second ago; `at start` may follow, or `20s ago`
 //! web failovers 2
+//! web added n1 cache                     added while the group ran there
 //! if node:n1=down                        a hypothesis
 //! explain web                            with everything that was considered
 //! ```
@@ -118,6 +119,12 @@ fn group(
         ["maintenance"] => known.maintenance = true,
         ["asked", node] => known.asked = Some(node.parse().ok()?),
         ["data", node] => known.data_on = Some(node.parse().ok()?),
+        ["added", node, resources @ ..] => {
+            known.added.insert(
+                node.parse().ok()?,
+                resources.iter().map(|it| it.parse().ok()).collect::<Option<_>>()?,
+            );
+        }
         ["failovers", count] => known.failovers = vec![NOW_MS - 1_000; count.parse().ok()?],
         ["failed", resource, node, count, "times" | "time", when @ ..] => {
             let ago_s: u64 = match when {

@@ -96,7 +96,11 @@ async fn write(node: &Node, about: &NodeName, command: Command) {
 }
 
 fn choose(node: &Node, standing: &Standing, state: &ClusterState) -> BTreeSet<NodeId> {
-    let is_there = |id: NodeId| node.is_up(id) && third_vote::is_answering(node, standing, state, id);
+    let is_there = |id: NodeId| {
+        node.is_up(id)
+            && !node.leading.is_unreachable(id)
+            && third_vote::is_answering(node, standing, state, id)
+    };
     let members: Vec<Member> = state
         .members()
         // A join that is never completed must not make three nodes of two.

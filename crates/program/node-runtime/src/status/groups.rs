@@ -4,13 +4,13 @@
 //! the leader for this part, and where no leader answers, says what it knows of itself.
 
 use crate::forecast::{self, to_api};
-use crate::leading::{concerns, lease};
+use crate::leading::concerns;
 use crate::node::Node;
 use crate::planning::view;
-use ::lease::bound::Protection;
 use api::{Alarm, GroupShown, ResourceShown};
 use execution::forecast::{Forecast, GroupForecast};
-use execution::{CopyReport, Report, Reports, ResourceReport, protection};
+use execution::{CopyReport, Report, Reports, ResourceReport, protection, takeover_wait};
+use lease::bound::Protection;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, CopyRecord, GroupRecord};
 use model::{GroupName, NodeId};
@@ -172,10 +172,12 @@ impl Known<'_> {
         let (node, state) = (self.node, self.state);
         let resources = self.resources(spec);
         let owner = record.copies.iter().next();
-        let bound = owner.map(|(id, copy)| lease::bound(state, state.spec.profile, &spec.name, *id, copy));
+        let bound =
+            owner.map(|(id, copy)| takeover_wait::bound(state, state.spec.profile, &spec.name, *id, copy));
         let home = execution::overview::home(state, spec, record);
         let wait = owner.filter(|_| home.is_none());
-        let wait = wait.and_then(|(id, copy)| protection::wait_ms(lease::wait(state, &spec.name, *id, copy)));
+        let wait = wait
+            .and_then(|(id, copy)| protection::wait_ms(takeover_wait::wait(state, &spec.name, *id, copy)));
         let generation = record.copies.values().map(|copy| copy.generation.0).max();
         GroupShown {
             name: spec.name.to_string(),
@@ -224,7 +226,7 @@ fn stays_with_its_data(spec: &GroupSpec, home: &model::NodeName) -> String {
         "no other node has it by itself: its data is on the own disk of {home}\n  `steadfast group move {} --to NODE` starts \
          it with what that node has\n  taken over by itself with {}",
         spec.name,
-        ::lease::bound::Remedy::SameData
+        lease::bound::Remedy::SameData
     )
 }
 
@@ -292,7 +294,7 @@ fn group_state(
 }
 
 /// The protection from which a wait follows, in a word.
-fn protected_by(bound: &::lease::Bound) -> String {
+fn protected_by(bound: &lease::Bound) -> String {
     let decisive = bound.decisive().map(|resource| resource.protection);
     decisive.unwrap_or(Protection::Tolerance).as_str().to_owned()
 }

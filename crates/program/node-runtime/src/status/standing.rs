@@ -118,7 +118,7 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
         quorum.needed,
         if quorum.in_reach() { "; an election is under way".to_owned() } else { silent_members(node) }
     );
-    let next = "start the missing nodes, or mend the network between them; steadfast events --since 1h";
+    let next = "start the missing nodes, or repair the network; if they are lost permanently: steadfast quorum force --help";
     (Phase::NoQuorum, text, Some(next.to_owned()))
 }
 

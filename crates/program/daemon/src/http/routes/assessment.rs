@@ -45,7 +45,7 @@ pub(super) fn outlooks(state: &ClusterState, inputs: &PlanInputs, groups: &[Grou
     let outlook = |verdicts: planner::verdicts::GroupVerdicts| {
         let owner = state.groups.get(&verdicts.group).and_then(|record| record.copies.first_key_value());
         let bound = owner.map(|(id, copy)| {
-            node_runtime::leading::lease::bound(state, state.spec.profile, &verdicts.group, *id, copy)
+            execution::takeover_wait::bound(state, state.spec.profile, &verdicts.group, *id, copy)
         });
         let takeover = bound.iter().flat_map(|bound| &bound.resources).map(resource_wait).collect();
         GroupOutlook { group: verdicts.group.to_string(), nodes: verdicts.nodes, takeover }

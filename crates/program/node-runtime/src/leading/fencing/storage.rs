@@ -10,10 +10,10 @@
 //! 4. Exactly the ownerships of step 1 are released: the node may be back, and have new ones.
 
 use super::STORAGE_ONLY;
-use crate::leading::lease::bound;
 use crate::node::Node;
 use crate::planning::view;
 use execution::fencing::{POLL_INTERVAL, POWER_OFF_CONFIRM_TIMEOUT};
+use execution::takeover_wait::bound;
 use fencing::{Device, Power};
 use lease::Wait;
 use lease::bound::Protection;
@@ -64,7 +64,9 @@ async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Gener
 /// The wait until the lease and the gates of a copy have ended.
 fn gate_wait(state: &ClusterState, group: &GroupName, id: NodeId, copy: &CopyRecord) -> Result<Wait, String> {
     let profile = state.longest_profile.unwrap_or(state.spec.profile);
-    let mut wait = Wait::For(Timers::for_profile(profile).lease * 2);
+    let grace = state.groups.get(group).and_then(|record| record.restart_grace_of(id, copy.generation));
+    let grace = grace.map_or(std::time::Duration::ZERO, |_| model::stored::RestartGrace::PERIOD);
+    let mut wait = Wait::For((Timers::for_profile(profile).lease + grace) * 2);
     for (need, resource) in copy.needs.iter().zip(bound(state, profile, group, id, copy).resources) {
         match resource.protection {
             Protection::Gate | Protection::Timeouts => wait = wait.max(resource.wait),
