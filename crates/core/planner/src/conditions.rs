@@ -23,6 +23,8 @@ pub struct FailoverConditions {
     pub without_tiebreaker: BTreeSet<NodeName>,
     /// Pairs of running nodes of which the first cannot reach the second.
     pub broken_links: BTreeSet<(NodeName, NodeName)>,
+    /// The nodes whose disk is full. A failover writes to the database, and so they would stop voting during it.
+    pub full_disks: BTreeSet<NodeName>,
     /// The nodes that have fence devices, none of which works.
     pub unusable_fences: BTreeSet<NodeName>,
     /// For each node whose loss suspends quorum for longer than a lease: the length of that gap in milliseconds. The

@@ -140,7 +140,9 @@ fn majority(view: &View) -> BTreeSet<NodeName> {
     let (voters, tiebreaker_votes) = electorate(view);
     let votes = voters.len() + usize::from(tiebreaker_votes);
     let available = || view.nodes.iter().filter(|node| is_there(node));
-    let can_vote = |name: &NodeName| voters.contains(name) && !conditions.impaired.contains(name);
+    let can_vote = |name: &NodeName| {
+        voters.contains(name) && !conditions.impaired.contains(name) && !conditions.full_disks.contains(name)
+    };
     let followers_of = |leader: &NodeView| {
         let reaches = |node: &&NodeView| {
             let shares_network = node.networks.keys().any(|name| leader.networks.contains_key(name));

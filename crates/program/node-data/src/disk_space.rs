@@ -21,9 +21,15 @@ pub fn free_bytes(path: &Path) -> Option<u64> {
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
+/// Whether the next write of a database may fail. Until its file has to grow, the database itself notices nothing.
+#[must_use]
+pub fn is_full(path: &Path) -> bool {
+    free_bytes(path).is_some_and(|free| free < ENOUGH)
+}
+
 /// Returns once there is space again.
 pub async fn wait_for_space(path: &Path) {
-    while free_bytes(path).is_some_and(|free| free < ENOUGH) {
+    while is_full(path) {
         tokio::time::sleep(LOOK).await;
     }
 }

@@ -4,7 +4,7 @@ use crate::Witness;
 use crate::seat::{Seat, Welcome};
 use membership::datagram::{self, SEALED_LEN};
 use model::stored::Heartbeat;
-use node_data::clock;
+use node_data::{clock, disk_space};
 use peer_network::links::same_network;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
@@ -17,7 +17,8 @@ pub(crate) async fn send(seat: Arc<Seat>) {
         clock::beat(seat.timers().heartbeat).await;
         sequence += 1;
         let votes = seat.engine().is_some_and(|engine| !engine.has_stopped());
-        if votes && seat.welcome() == Welcome::Given {
+        // With a full disk it votes for as long as it can, but the nodes must not count on it.
+        if votes && seat.welcome() == Welcome::Given && !disk_space::is_full(seat.dir.path()) {
             send_one(&seat, sequence);
         }
     }

@@ -10,7 +10,7 @@ use model::desired::Profile;
 use model::stored::{Identity, WitnessBriefing};
 use model::{Incarnation, NodeId, Revision};
 use node_data::identity::IdentityError;
-use node_data::{DataDir, clock, identity};
+use node_data::{DataDir, clock, disk_space, identity};
 use peer_network::tls::{self, TlsError};
 use peer_network::{Book, Links};
 use rustls::ServerConfig;
@@ -229,6 +229,9 @@ impl Seat {
         };
         if let Some(stopped) = &standing.stopped {
             return format!("does not vote in {cluster}: its database has stopped: {stopped}");
+        }
+        if disk_space::is_full(self.dir.path()) {
+            return format!("counts as down in {cluster}: its disk is full");
         }
         let is_heard = |_: &NodeId| standing.leader_age.is_none_or(|age| age < LEADER_SILENCE);
         let leader = standing

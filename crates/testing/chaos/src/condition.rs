@@ -59,6 +59,18 @@ pub(crate) enum Edit {
 }
 
 impl<H: Copy> Condition<H> {
+    /// Whether the affected component may or may not work when a failover needs it: a database on a full disk
+    /// works until its file has to grow, and a link that is broken in one direction still carries the other.
+    pub(crate) fn is_partial_fault(&self) -> bool {
+        match self {
+            Self::FullDisk(_) => true,
+            Self::Partition(partition) => {
+                partition.direction != Direction::Both || partition.protocol.is_some()
+            }
+            _ => false,
+        }
+    }
+
     /// The hosts that the condition impairs. Administrative states impair none.
     pub(crate) fn impaired_hosts(&self) -> Vec<H> {
         match *self {

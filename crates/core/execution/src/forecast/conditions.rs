@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct VoterFindings {
     /// It could not get the vote of a tiebreaker that runs no program: a directory, an object, a disk or fence devices.
     pub lacks_vote_place: bool,
+    /// Its next write to the database may fail.
+    pub is_disk_full: bool,
     /// The nodes that have fence devices, and that it could not fence.
     pub unusable_fences: BTreeSet<NodeId>,
 }
@@ -46,6 +48,7 @@ pub fn failover_conditions(
     }
     for (id, found) in findings.iter().filter(|(id, _)| observed.is_available(**id)) {
         conditions.unusable_fences.extend(found.unusable_fences.iter().filter_map(name));
+        conditions.full_disks.extend(name(id).filter(|_| found.is_disk_full));
         conditions.without_tiebreaker.extend(name(id).filter(|_| found.lacks_vote_place));
     }
     conditions

@@ -153,9 +153,11 @@ impl Scenario<'_> {
         let link = conditions.broken_links.iter().find(|(from, to)| survives(from) && survives(to));
         let tiebreaker = conditions.without_tiebreaker.iter().find(|node| survives(node));
         let impaired = conditions.impaired.iter().find(|node| survives(node));
-        let cause = match (link, tiebreaker, impaired) {
-            (Some((from, to)), ..) => format!(" ({from} cannot reach {to})"),
-            (_, Some(node), _) => format!(" ({node} cannot get the tiebreaker's vote)"),
+        let full_disk = conditions.full_disks.iter().find(|node| survives(node));
+        let cause = match (full_disk, link, tiebreaker, impaired) {
+            (Some(node), ..) => format!(" (the disk of {node} is full)"),
+            (_, Some((from, to)), ..) => format!(" ({from} cannot reach {to})"),
+            (_, _, Some(node), _) => format!(" ({node} cannot get the tiebreaker's vote)"),
             (.., Some(node)) => format!(" ({node} is partly unreachable)"),
             _ => String::new(),
         };

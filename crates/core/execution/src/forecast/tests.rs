@@ -181,6 +181,14 @@ fn survivors_that_cannot_reach_each_other_or_the_tiebreaker_have_no_quorum() {
 }
 
 #[test]
+fn a_voter_with_a_full_disk_does_not_count_for_the_quorum() {
+    for mut cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
+        cluster.view.conditions.full_disks.insert(name("n2"));
+        cluster.expect(ProtectionState::Unprotected, "loses quorum (the disk of n2 is full)");
+    }
+}
+
+#[test]
 fn members_without_a_vote_do_not_count_for_the_quorum() {
     let mut cluster = Cluster::new(5, &[address()]);
     cluster.view.conditions.voters = ["n1", "n2", "n3"].map(name).into();

@@ -9,7 +9,7 @@ use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
 use futures::future::join_all;
 use model::NodeId;
-use node_data::clock;
+use node_data::{clock, disk_space};
 use peer_network::paths;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,5 +55,5 @@ pub(super) fn own_findings(node: &Node) -> VoterFindings {
         Some((_, place)) if is_fence(place) => !unusable_fences.is_empty(),
         _ => node.third_vote.problem().is_some(),
     };
-    VoterFindings { lacks_vote_place, unusable_fences }
+    VoterFindings { lacks_vote_place, is_disk_full: disk_space::is_full(node.dir.path()), unusable_fences }
 }

@@ -86,7 +86,16 @@ fn one_full_disk_of_three_stops_nobody_else() {
     let disk = with_small_disk(nodes[2]);
     cluster.form([1, 2, 3]);
     let others = &nodes[..2];
+    let file =
+        "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\n[[group.resource]]\nname = 'd'\ntype = 'dummy'\n";
+    nodes[0].apply(file).ok();
+    let is_protected = |status: &api::Status| {
+        let protection = status.groups.first().and_then(|group| group.protection.as_ref());
+        protection.map(|protection| !protection.reason.contains("stays down"))
+    };
+    nodes[0].until("the group is protected", |status| is_protected(status) == Some(true));
     disk.fill().unwrap();
+    nodes[0].until("the forecast changes without a write", |status| is_protected(status) == Some(false));
     stop_by_writing(&cluster, nodes[0], nodes[2]);
     cluster.led_by_one_of(others);
     nodes[0].apply("[cluster]\nname = \"shop\"\n# in spite of it\n").ok();

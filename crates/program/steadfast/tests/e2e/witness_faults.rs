@@ -140,12 +140,13 @@ fn a_witness_with_a_full_disk_says_so_and_votes_again_when_there_is_space() {
     let [n1, n2, n3] = pair(&cluster);
     disk.fill().unwrap();
     let mut file = FILE.to_owned();
-    eventually("the witness is missed", || {
+    n1.until("the witness is missed before any write", |status| status.quorum.missing == ["n3"]);
+    n3.until("it names the cause", |status| status.standing.text.contains("disk"));
+    eventually("its database stops", || {
         file.push_str(&"# a comment that takes space\n".repeat(500));
         n1.apply(&file).ok();
-        n1.status().quorum.missing == ["n3"]
+        n3.status().standing.text.contains("No space left")
     });
-    n3.until("its disk is full", |status| status.standing.text.contains("No space left"));
     disk.free().unwrap();
     n2.until("three votes again", |status| status.alarms.is_empty() && three_voters(status));
     n1.host().kill().unwrap();

@@ -24,6 +24,8 @@ pub(crate) struct Observation<'a> {
     pub(crate) writes: &'a [Acknowledgement],
     /// The longest time without an ARP reply for the virtual IP.
     pub(crate) address_outage: Duration,
+    /// Whether a fault is in force for which the forecast assumes the worst (docs/forecast.md).
+    pub(crate) has_partial_fault: bool,
 }
 
 /// The forecast for `group` if `member` is lost; `None` if the program has no forecast in its status.
@@ -68,6 +70,7 @@ pub(crate) fn check(forecast: &Loss, seen: &Observation<'_>) -> Result<bool, Vio
     let deadline = Duration::from_millis(forecast.after_ms.unwrap_or(0)) + START_ALLOWANCE;
     match (forecast.outcome, serving) {
         (Outcome::Down, None) => Ok(true),
+        (Outcome::Down, Some(_)) if seen.has_partial_fault => Ok(true),
         (Outcome::Down, Some(instance)) => wrong(format!("{} serves it", instance.node)),
         (_, Some(instance))
             if forecast.successor.as_ref().is_some_and(|node| *node != instance.node.to_string()) =>
@@ -106,6 +109,7 @@ mod tests {
             before: &Instance::parse("n2/a").unwrap(),
             writes: &writes,
             address_outage: Duration::from_millis(outage_ms),
+            has_partial_fault: false,
         };
         check(forecast, &seen).ok()
     }

@@ -136,6 +136,7 @@ impl Run<'_> {
                 before: &before.instance,
                 writes: &run.client.writes_since(lost_at),
                 address_outage: run.referee.since(referee_time).longest_outage(),
+                has_partial_fault: run.active.values().any(Condition::is_partial_fault),
             };
             Ok(forecast::check(&forecast, &seen)?)
         })?;
