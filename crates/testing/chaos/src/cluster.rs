@@ -133,6 +133,12 @@ impl<'lab> Cluster<'lab> {
         self.shell(member, &format!("echo {} | steadfast join {address}:7400 --token -", token.trim()))
     }
 
+    pub(crate) fn power_off(&self, member: HostId) -> Result<(), Error> {
+        // The lab removes the links one by one before it kills the processes. A daemon must not react to that.
+        self.host(member).freeze()?;
+        Ok(self.host(member).kill()?)
+    }
+
     /// Powers `member` on. Its daemon starts in the background, as an enabled unit does.
     pub(crate) fn boot(&self, member: HostId) -> Result<(), Error> {
         self.host(member).start()?;

@@ -91,7 +91,7 @@ impl Run<'_> {
             Action::Reboot(_) => {
                 announce(format!("reboot {host}"));
                 self.stop_daemon(host)?;
-                self.cluster.host(host).kill()?;
+                self.cluster.power_off(host)?;
                 self.boot(host)?;
             }
             Action::MoveGroup(_) => {
@@ -115,7 +115,7 @@ impl Run<'_> {
         self.pending_undo.retain(|pending| *pending != condition);
         self.episode.conditions.push(condition);
         match condition {
-            Condition::PowerLoss(host) => cluster.host(host).kill()?,
+            Condition::PowerLoss(host) => cluster.power_off(host)?,
             Condition::HostFrozen(host) => cluster.host(host).freeze()?,
             Condition::DaemonFrozen(host) => self.signal_daemon(host, "STOP"),
             Condition::Partition(partition) => {
@@ -222,7 +222,7 @@ impl Run<'_> {
 
     /// Follows "A node is lost for good" in docs/operations.md.
     fn replace(&mut self, member: HostId) -> Result<(), Error> {
-        self.cluster.host(member).kill()?;
+        self.cluster.power_off(member)?;
         self.statuses.remove(&member);
         if self.episode.had_disk() && !self.cluster.topology.is_witness(member) {
             self.repeat_command("confirm-down", |run| {
