@@ -42,6 +42,7 @@ pub fn start_parts(node: &Arc<Node>) {
     parts::keep_running(node, "sleep prevention", running::awake::inhibit_sleep);
     parts::keep_running(node, "address lifetimes", running::lifetimes::keep_up);
     parts::keep_running(node, "stray addresses", running::strays::watch_addresses);
+    parts::keep_running(node, "link states", running::link_watch::watch_links);
 }
 
 /// Takes on the identity that this node had before, if it can be used.

@@ -27,6 +27,7 @@ pub mod gates;
 mod keeper;
 pub mod leaving;
 pub mod lifetimes;
+pub mod link_watch;
 pub mod notes;
 pub mod notify;
 pub mod reporting;

@@ -91,6 +91,8 @@ pub(super) struct Unit {
     pub(super) after: Vec<ResourceName>,
     /// It is being looked at because this address of it is here, although nothing of it runs.
     pub(super) stray: Option<IpAddr>,
+    /// The interfaces that were down when this address was last validated on a standby.
+    pub(super) links_down: Vec<String>,
     /// For how long the last obstacle that its type could not judge kept it away.
     pub(super) pause: Option<Duration>,
 }
@@ -118,6 +120,7 @@ impl Unit {
             stop_reason: None,
             after: Vec::new(),
             stray: None,
+            links_down: Vec::new(),
             pause: None,
         }
     }

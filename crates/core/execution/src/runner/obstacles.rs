@@ -5,6 +5,8 @@
 //!   that is the cause; otherwise the resource has failed.
 //! * A resource whose parameters are new here is looked at before its first start. A type that refuses to look
 //!   would refuse to stop as well, so nothing is started.
+//! * The addresses of groups on other nodes are validated whenever an interface goes down or comes up here, so that
+//!   this node is not chosen, or forecast, as a successor that cannot start them.
 //! * The type is asked again until the cause is gone. The leader learns of both from the text of the report.
 //! * A type can judge only while everything runs that the resource may need of its group. Where that is stopped
 //!   meanwhile, the obstacle becomes a doubtful one after a pause: the resource is tried here if no other node
@@ -107,6 +109,10 @@ impl Runner {
     ) {
         let Ok(unit) = self.unit(group, one) else { return };
         let Some(suspect) = unit.suspect.take() else {
+            let is_link_down = outcome.verdict == Verdict::Failed { failure: Failure::Generic };
+            if is_link_down && unit.is_idle_address() && unit.obstacle.is_none() {
+                return self.keep_away(clock, group, one, Verb::Validate, outcome);
+            }
             self.looked_again(clock, group, one, outcome);
             return;
         };
@@ -213,6 +219,26 @@ impl Runner {
         unit.text = obstacle.cause.text().to_owned();
     }
 
+    /// Validates the addresses of groups on other nodes if the interfaces that are down here have changed.
+    pub fn check_standby_addresses(&mut self, links_down: &[String]) {
+        let mut due = Vec::new();
+        for (group, local) in self.groups.iter().filter(|(group, _)| !self.held.contains_key(*group)) {
+            let is_due = |(one, unit): &(&ResourceName, &Unit)| {
+                let is_refused = unit.obstacle.as_ref().is_some_and(|known| known.seen_by == Verb::Probe);
+                // Another resource of the group may be the one that sets the interface up.
+                let is_independent = || local.may_need(one).next().is_none();
+                unit.links_down != links_down && unit.is_idle_address() && !is_refused && is_independent()
+            };
+            due.extend(local.units.iter().filter(is_due).map(|(one, _)| (group.clone(), one.clone())));
+        }
+        for (group, one) in due {
+            if let Ok(unit) = self.unit(&group, &one) {
+                unit.links_down = links_down.to_vec();
+            }
+            self.call(&group, &one, Verb::Validate);
+        }
+    }
+
     /// Asks again for every obstacle whose time has come.
     pub(super) fn look_for_obstacles(&mut self, clock: Clock) {
         let mut due = Vec::new();
@@ -249,6 +275,14 @@ impl Runner {
 }
 
 impl Unit {
+    fn is_address(&self) -> bool {
+        self.spec.kind.as_str() == "ip-address"
+    }
+
+    fn is_idle_address(&self) -> bool {
+        self.is_address() && self.state == State::Offline && self.call.is_none()
+    }
+
     /// It runs, or is another one now: whatever stood in its way does not count any more.
     pub(super) fn forget_obstacle(&mut self) {
         self.obstacle = None;
@@ -270,7 +304,17 @@ impl Local {
             after.extend(needing);
             next += 1;
         }
-        self.units.iter().filter(move |(name, _)| !after.contains(name)).map(|(_, unit)| unit)
+        // An address needs no disk, no other address, and nothing that starts after it by default.
+        let address = self.units.get(one).is_some_and(Unit::is_address).then(|| one.clone());
+        let is_unrelated = move |unit: &&Unit| {
+            address.as_ref().is_some_and(|address| {
+                unit.is_address()
+                    || unit.spec.kind.as_str() == "physical-disk"
+                    || unit.after.contains(address)
+            })
+        };
+        let others = self.units.iter().filter(move |(name, _)| !after.contains(name)).map(|(_, unit)| unit);
+        others.filter(move |unit| !is_unrelated(unit))
     }
 
     /// Whether everything runs that a resource may need of its group, so that its type can judge.

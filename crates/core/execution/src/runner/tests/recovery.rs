@@ -56,6 +56,38 @@ fn a_start_that_fails_for_a_cause_outside_is_no_failure_and_the_cause_is_told_un
 }
 
 #[test]
+fn a_standby_reports_an_address_without_carrier_before_it_has_to_start_it() {
+    // The process follows the address by the default order, without `depends_on`.
+    let mut spec = spec(&[("ip", "ip-address"), ("app", "process")]);
+    spec.groups[0].resources[1].depends_on.clear();
+    let mut world = TestNode::new();
+    world.owned(1, &spec, None);
+    world.answer(&Outcome::not_running());
+    world.answer(&Outcome::not_running());
+    let check = |world: &mut TestNode, links_down: &[&str]| {
+        world.runner.check_standby_addresses(&Vec::from_iter(links_down.iter().map(ToString::to_string)));
+        world.carry_out();
+        world.calls.len()
+    };
+    assert_eq!(check(&mut world, &[]), 0);
+
+    assert_eq!(check(&mut world, &["eth1"]), 1);
+    assert_eq!(world.answer(&Outcome::done()), "validate ip");
+    assert_eq!((check(&mut world, &["eth1"]), text(&world, "ip").as_str()), (0, ""));
+
+    check(&mut world, &["eth0"]);
+    world.answer(&no_carrier());
+    world.later(20_000);
+    world.beat(1);
+    world.answer(&no_carrier());
+    assert_eq!(text(&world, "ip"), "cannot run here: eth0 has no carrier");
+
+    check(&mut world, &[]);
+    world.answer(&Outcome::done());
+    assert_eq!(text(&world, "ip"), "");
+}
+
+#[test]
 fn a_start_that_fails_where_the_resource_could_run_is_a_failure() {
     let spec = spec(&[("d", "dummy")]);
     let mut world = TestNode::running(&spec);
