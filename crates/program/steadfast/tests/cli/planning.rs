@@ -76,6 +76,28 @@ fn explain_and_check_need_no_daemon_either() {
 }
 
 #[test]
+fn a_fatal_failure_domain_is_reported_and_changes_the_exit_code_only_on_request() {
+    let domains =
+        ["n1", "n2"].map(|node| format!("[[node]]\nname = \"{node}\"\nfailure_domain = \"rack\"\n"));
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("shop.toml"), format!("{FILE}{}", domains.concat())).unwrap();
+    let check = |options: &str| {
+        let mut command = command(&format!("check --file shop.toml {options}"));
+        command.current_dir(dir.path());
+        run(command)
+    };
+    let done = check("");
+    assert!(done.code == Some(0) && done.stdout.contains("if failure domain rack is lost:"), "{done:?}");
+    let done = check("--domains --json");
+    assert_eq!(
+        (done.code, &json(&done)["domain_losses"][0]["failures"][0]),
+        (Some(3), &"domain:rack=down".into())
+    );
+    let done = check("--if domain:rakc=down");
+    assert!(done.code == Some(1) && done.stderr.contains("there is no failure domain `rakc`"), "{done:?}");
+}
+
+#[test]
 fn what_cannot_be_planned_is_refused_and_what_cannot_be_meant_is_usage() {
     let wrong = ask("plan --file status.json");
     assert_eq!(wrong.code, Some(1));

@@ -71,6 +71,13 @@ fn a_new_member_that_does_not_start_fails_alone_and_the_corrected_file_is_enough
     is_online_on(n2, "web", &owner);
     n1.apply(&with_member(r#"["/bin/false"]"#)).ok();
     eventually("it has failed once more", || state_of(n2, "extra").as_deref() == Some("failed"));
+    let missing_agent =
+        "[[group.resource]]\nname = \"late\"\ntype = \"ocf:e2e:Missing\"\n\n[[group]]\nname = \"batch\"";
+    n1.apply(&FILE.replace("[[group]]\nname = \"batch\"", missing_agent)).ok();
+    eventually("a member without an agent waits", || {
+        web(n2).is_some_and(|web| web.reason.contains("the new resource `late` cannot run"))
+    });
+    assert_eq!(state_of(n2, "ip").as_deref(), Some("online"));
     n1.apply(FILE).ok();
     eventually("it is gone", || state_of(n2, "extra").is_none());
     is_online_on(n2, "web", &owner);
