@@ -65,6 +65,11 @@ impl Episode {
         let relevant = if topology == Topology::Witness { &self.conditions } else { active };
         let faults: Vec<_> =
             relevant.iter().map(Condition::impaired_hosts).filter(|hosts| !hosts.is_empty()).collect();
+        // Either node may come out of a partition with the only vote, and the next fault may hit that one.
+        let has_partition = relevant.iter().any(|condition| matches!(condition, Condition::Partition(_)));
+        if topology == Topology::Witness && has_partition && faults.len() > 1 {
+            return false;
+        }
         let has_majority = MEMBERS.iter().any(|member| faults.iter().all(|hosts| hosts.contains(member)));
         let is_usable = |node: &HostId| {
             !active.contains(&Condition::Drain(*node)) && faults.iter().all(|hosts| !hosts.contains(node))
@@ -167,8 +172,15 @@ mod tests {
             direction: Direction::Inbound,
             protocol: None,
         });
+        let isolation = Condition::Partition(Partition {
+            host: N1,
+            peer: None,
+            direction: Direction::Inbound,
+            protocol: None,
+        });
         // Ended conditions, active conditions, and whether service is required with three nodes and with a witness.
-        let cases: [(&[_], &[_], _); 9] = [
+        let cases: [(&[_], &[_], _); 10] = [
+            (&[], &[isolation, PowerLoss(N1)], [true, false]),
             (&[], &[Condition::Edit(Edit::MissingDisk)], [true, true]),
             (&[], &[PowerLoss(N1), FullDisk(N1)], [true, true]),
             (&[], &[cut], [true, true]),
