@@ -82,7 +82,11 @@ impl Book {
         }
         let mut pages = self.write();
         let known_until = state.last_node;
-        pages.members = members_of(state).into_iter().map(|member| (member.id, member)).collect();
+        let listed = members_of(state).into_iter().map(|member| (member.id, member)).collect();
+        // A joining node replays the log from its beginning. Meanwhile it must still accept the later members, of which
+        // it knows from its admission: one of them may be the leader that sends the rest.
+        let previous = std::mem::replace(&mut pages.members, listed);
+        pages.introduced.extend(previous);
         // An introduced node that the database knows by now is a member or evicted.
         pages.introduced.retain(|id, _| *id > known_until);
         let Pages { members, moved, .. } = &mut *pages;
@@ -201,6 +205,31 @@ mod tests {
         assert_eq!(book.endpoints(NodeId(2)), hint(2, "bb").endpoints, "and back");
         book.serves_at(NodeId(9), &elsewhere);
         assert!(book.member(NodeId(9)).is_none());
+    }
+
+    #[test]
+    fn a_joining_node_keeps_the_later_members_while_it_replays_early_changes() {
+        let cluster = model::stored::ClusterRecord {
+            id: model::ClusterId([1; 16]),
+            name: "shop".parse().unwrap(),
+            formed: model::Timestamp::from_unix_ms(1),
+            ca_certificate: String::new(),
+            ca_key: model::Secret::new(""),
+            heartbeat_key: model::Secret::new(""),
+        };
+        let mut state =
+            ClusterState { cluster: Some(cluster), last_node: NodeId(2), ..ClusterState::default() };
+        let book = Book::default();
+        book.begin(&[hint(5, "leader")]);
+        book.follow(&state);
+        assert!(matches!(book.holder("leader"), Holder::Member(NodeId(5), _)));
+        state.last_node = NodeId(5);
+        book.follow(&state);
+        assert_eq!(
+            book.holder("leader"),
+            Holder::Unknown,
+            "the database has reached it and does not list it"
+        );
     }
 
     #[test]
