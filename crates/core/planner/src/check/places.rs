@@ -110,7 +110,9 @@ fn unreadiness(
     for one in &group.resources {
         let path = format!("{}/{}", group.name, one.name);
         let runs = state(&known, &node.name, &one.name).serves();
-        if one.policy.unmanaged || ((runs || one.policy.optional) && !as_if_nowhere) {
+        // An added resource may wait on the node where its group runs.
+        let is_added = known.added.get(&node.name).is_some_and(|added| added.contains(&one.name));
+        if one.policy.unmanaged || ((runs || is_added || one.policy.optional) && !as_if_nowhere) {
             continue;
         }
         for reason in &node.not_ready {
