@@ -37,6 +37,9 @@ const POLL_US: u64 = 50_000;
 /// Changes the conditions before the forecast is made, to show that the oracle notices a wrong one.
 type Distortion = fn(&mut FailoverConditions, &mut planner::View);
 
+/// Makes a lasting change to a world.
+type Change = fn(&mut World);
+
 fn name(node: usize) -> NodeName {
     format!("n{}", node + 1).parse().unwrap()
 }
@@ -69,6 +72,15 @@ impl World {
         };
         if let Some(leader) = leader {
             self.write_of_somebody(leader, command);
+        }
+    }
+
+    /// Leaves each follower connected to the leader only.
+    fn separate_followers(&mut self) {
+        let leader = self.current_leader();
+        let followers: Vec<usize> = (0..self.daemons.len()).filter(|node| Some(*node) != leader).collect();
+        for from in &followers {
+            followers.iter().filter(|to| *to != from).for_each(|to| self.net.drop_packets(*from, *to));
         }
     }
 
@@ -106,7 +118,7 @@ async fn run_for(world: &Shared, sooner: &mut UnboundedReceiver<()>, span_us: u6
 }
 
 /// Brings a world into a lasting state. Returns its leader, if that state has one and is stable.
-async fn stabilize(world: &Shared, sooner: &mut UnboundedReceiver<()>) -> Option<usize> {
+async fn stabilize(world: &Shared, sooner: &mut UnboundedReceiver<()>, change: Change) -> Option<usize> {
     let faults_end_us = world.lock().healed_us;
     world.until(sooner, faults_end_us).await;
     // Network faults stay. A disk that fails or a resource that cannot be stopped is no stable state.
@@ -118,7 +130,7 @@ async fn stabilize(world: &Shared, sooner: &mut UnboundedReceiver<()>) -> Option
     run_for(world, sooner, SETTLING_US).await;
     let changes = 1 + world.lock().dice.one_of(2);
     for _ in 0..changes {
-        world.lock().make_lasting_change();
+        change(&mut world.lock());
         run_for(world, sooner, SETTLING_US / 2).await;
     }
     run_for(world, sooner, SETTLING_US).await;
@@ -168,11 +180,11 @@ fn compare(
 }
 
 /// Runs a seed. Returns the result for each group; none if the state was not stable, or had no quorum.
-fn run(seed: u64, distort: Distortion) -> Vec<Result<&'static str, String>> {
+fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static str, String>> {
     simulate(seed, async move {
         let kind = Kind { quiet: !seed.is_multiple_of(3), ..Kind::new(seed, Broken::Nothing) };
         let (world, mut sooner) = World::begin(seed, kind, Broken::Nothing).await;
-        let leader = stabilize(&world, &mut sooner).await;
+        let leader = stabilize(&world, &mut sooner, change).await;
         assert_eq!(world.lock().oracle.violations, Vec::<String>::new(), "seed {seed}");
         let Some(leader) = leader else { return Vec::new() };
         let ((forecast, has_broken_link), before, lost) = {
@@ -208,7 +220,7 @@ fn run(seed: u64, distort: Distortion) -> Vec<Result<&'static str, String>> {
 #[test]
 fn the_forecast_of_a_stable_cluster_is_what_happens_in_all_seeds() {
     let (mut kinds, mut errors) = (BTreeMap::<_, usize>::new(), Vec::new());
-    for result in seeds(SEEDS).flat_map(|seed| run(seed, |_, _| {})) {
+    for result in seeds(SEEDS).flat_map(|seed| run(seed, World::make_lasting_change, |_, _| {})) {
         match result {
             Ok(kind) => *kinds.entry(kind).or_default() += 1,
             Err(error) => errors.push(error),
@@ -226,7 +238,11 @@ fn a_forecast_that_ignores_maintenance_mode_or_a_broken_link_is_noticed() {
     let ignore_maintenance: Distortion =
         |_, view| view.groups.values_mut().for_each(|group| group.maintenance = false);
     let ignore_links: Distortion = |conditions, _| conditions.broken_links.clear();
-    for distort in [ignore_maintenance, ignore_links] {
-        assert!((0..SEEDS).any(|seed| run(seed, distort).iter().any(Result::is_err)));
+    let cases: [(Change, Distortion); 2] =
+        [(World::make_lasting_change, ignore_maintenance), (World::separate_followers, ignore_links)];
+    for (change, distort) in cases {
+        let is_wrong = |seed, distort| run(seed, change, distort).iter().any(Result::is_err);
+        let seed = (0..SEEDS).find(|seed| is_wrong(*seed, distort)).expect("a seed that notices it");
+        assert!(!is_wrong(seed, |_, _| {}), "seed {seed} fails without the distortion");
     }
 }
