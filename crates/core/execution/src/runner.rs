@@ -289,6 +289,13 @@ impl Runner {
         }
     }
 
+    /// Forgets the previous membership of a node that was evicted and has joined a cluster as `me`. Nothing may be open.
+    /// Reports and calls keep counting, so that a late response is not taken for a new one.
+    pub fn rejoin(&mut self, me: NodeId, settings: Settings, now: Moment) {
+        let (number, last_call) = (self.number + 1, self.last_call);
+        *self = Self { number, last_call, ..Self::new(me, self.incarnation, settings, now) };
+    }
+
     /// Other timers are in force.
     pub fn set_settings(&mut self, settings: Settings) {
         self.holder.set_settings(settings);

@@ -47,7 +47,7 @@ use execution::{Clock, Effect, FailureSeen, Notice, Order, Report, Runner};
 use gates::Gates;
 use lifetimes::Lifetimes;
 use model::stored::{Actor, ClusterState, Command, NodeMeans, Outcome, Proposal};
-use model::{GroupName, Incarnation, Moment, NodeId, RequestId, Revision};
+use model::{ClusterId, GroupName, Incarnation, Moment, NodeId, RequestId, Revision};
 use monitor_supervisor::Change;
 use node_data::clock;
 use resource_api::{ResourceId, Verb};
@@ -80,6 +80,8 @@ const WRITES_AT_A_TIME: usize = 4;
 struct Inner {
     /// None before this node belongs to a cluster.
     runner: Option<Runner>,
+    /// The membership for which the runner was made. It changes if the node joins again after an eviction.
+    membership: Option<(ClusterId, NodeId)>,
     gates: Gates,
     /// Calls that go on.
     calls: BTreeMap<u64, AbortHandle>,
@@ -102,7 +104,7 @@ impl Running {
         let gates = Gates::new(config.node.as_str(), &config.socket);
         let watchdog = Watchdog::new(config.watchdog.as_ref());
         let (attributes, heard) = (BTreeMap::new(), BTreeSet::new());
-        let inner = Mutex::new(Inner { runner, gates, calls, attributes, heard });
+        let inner = Mutex::new(Inner { runner, membership: None, gates, calls, attributes, heard });
         Self {
             inner,
             changes: watch::Sender::new(0),
@@ -190,7 +192,8 @@ pub fn set_settings(node: &Arc<Node>) {
 /// The database has changed here.
 pub fn applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
     begin(node, id);
-    if state.cluster.is_some() {
+    if let Some(cluster) = &state.cluster {
+        follow_membership(node, cluster.id, id);
         // First of all: whoever is started now asks for it.
         agents::update_monitors(node);
         notes::follow_database(node, state);
@@ -219,6 +222,17 @@ fn begin(node: &Arc<Node>, id: NodeId) {
         let mut runner = Runner::new(id, node.incarnation(), settings, clock::moment());
         runner.started_before(start_notes::read(node));
         inner.runner = Some(runner);
+    }
+}
+
+/// Resets the runner if this node has joined again: the leader ignores reports and lease requests with the old node ID.
+fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
+    let settings = lease::settings(node);
+    let Inner { runner, membership, .. } = &mut *node.running.lock();
+    let has_changed = *membership.get_or_insert((cluster, id)) != (cluster, id);
+    if let Some(runner) = runner.as_mut().filter(|runner| has_changed && runner.is_empty()) {
+        runner.rejoin(id, settings, clock::moment());
+        *membership = Some((cluster, id));
     }
 }
 

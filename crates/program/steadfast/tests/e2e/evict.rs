@@ -1,5 +1,6 @@
 //! Evicting a node: it is gone from everybody's sight, and nothing it holds opens a door again.
 
+use super::witness::{FILE, online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{NodeState, Phase};
 use events::{EvictedCertificateRefused, NodeEvicted, NotAMember};
@@ -94,7 +95,9 @@ fn an_evicted_node_joins_anew_with_a_new_token_and_under_a_new_number() {
     n2.join(n1);
     cluster.settled(&[n1, n2]);
     assert!(number(n1) > before, "a number is never given twice");
-    n2.apply("[cluster]\nname = \"shop\"\n# back\n").ok();
+    n2.apply(FILE).ok();
+    n1.run("group move web --to n2").exited(0);
+    online_on(n1, n2);
 }
 
 #[test]
