@@ -1,7 +1,7 @@
 //! What `status` says: a view of what is known here, computed anew each time. It waits for nobody but, for
 //! half a second, for the leader, which knows what runs everywhere.
 
-mod alarms;
+pub(crate) mod alarms;
 pub mod groups;
 mod readiness;
 mod standing;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VoterFindings {
-    /// It could not get the vote of a tiebreaker that runs no program: a directory, an object, a disk or fence devices.
+    /// It could not get the tiebreaker's vote. Of a witness only the leader knows this, because only it sends requests.
     pub lacks_vote_place: bool,
     /// Its next write to the database may fail.
     pub is_disk_full: bool,

@@ -4,6 +4,7 @@
 
 use crate::node::Node;
 use crate::planning;
+use crate::status::alarms::slow_witness;
 use crate::third_vote::fence_vote::is_fence;
 use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
@@ -53,7 +54,7 @@ pub(super) fn own_findings(node: &Node) -> VoterFindings {
     let unusable_fences: BTreeSet<NodeId> = state.nodes.keys().copied().filter(is_unusable).collect();
     let lacks_vote_place = match state.vote_place() {
         Some((_, place)) if is_fence(place) => !unusable_fences.is_empty(),
-        _ => node.third_vote.problem().is_some(),
+        _ => node.third_vote.problem().is_some() || planning::leads(node) && slow_witness(node).is_some(),
     };
     VoterFindings { lacks_vote_place, is_disk_full: disk_space::is_full(node.dir.path()), unusable_fences }
 }

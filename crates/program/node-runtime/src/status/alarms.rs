@@ -100,7 +100,10 @@ pub(super) fn alarms(
     crate::leading::reachability::merge_alarms(&mut alarms, &known.alarms);
     for group in known.groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial")) {
         let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());
-        let text = format!("group {} is {}: {}", group.name, group.state, group.reason);
+        let failed = group.resources.iter().filter(|resource| resource.state == "failed");
+        let causes = failed.filter_map(|it| Some(format!("; {}: {}", it.name, it.reason.as_ref()?)));
+        let causes: String = causes.collect();
+        let text = format!("group {} is {}: {}{causes}", group.name, group.state, group.reason);
         alarms.push(Alarm { event: events::GroupFailed::ENTRY.id, node: about, text });
     }
     for record in state.nodes.values() {
@@ -160,7 +163,7 @@ pub(super) fn not_safe(node: &Node) -> Vec<Alarm> {
 }
 
 /// A witness whose heartbeats arrive while its answers come too late to count; known to the leader.
-pub(super) fn slow_witness(node: &Node) -> Option<Alarm> {
+pub(crate) fn slow_witness(node: &Node) -> Option<Alarm> {
     let (state, timers) = (node.state(), node.timers());
     let (id, record) = state.witnesses.iter().find(|(id, it)| it.place.is_none() && node.is_up(**id))?;
     let age = node.standing()?.peers.get(id)?.answered_age?;
@@ -168,7 +171,7 @@ pub(super) fn slow_witness(node: &Node) -> Option<Alarm> {
         event: events::ThirdVoteUnusable::ENTRY.id,
         node: record.name.to_string(),
         text: format!(
-            "the witness does not answer within {} ms, so a takeover may fail; mend its line, or use a slower profile",
+            "the witness does not answer within {} ms, so a takeover may fail; check the network and the firewall for its TCP port, or use a slower profile",
             timers.heartbeat.as_millis()
         ),
     })

@@ -129,6 +129,9 @@ fn a_witness_whose_answers_do_not_arrive_in_time_is_reported_and_delays_no_write
          add rule inet slow out tcp sport 7400 drop");
     n2.until("an alarm", |status| alarm_about(status, "n3", "does not answer within"));
     n1.apply(FILE).ok();
+    n2.until("the group is unprotected", |status| {
+        status.alarms.iter().any(|alarm| alarm.event == events::GroupUnprotected::ENTRY.id)
+    });
     nft("delete table inet slow");
     n2.until("no alarm", |status| status.alarms.is_empty() && three_voters(status));
 }
