@@ -83,7 +83,7 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
     let mut losses = losses::node_losses(state, &baseline, &terms);
     let design = Design::new(state, view);
     let of_group = |group: &GroupSpec| {
-        let health = health::health(group, view, &baseline, &design);
+        let health = health::health(group, state, view, &baseline, &design);
         let losses = losses.remove(&group.name).unwrap_or_default();
         let fatal = losses.iter().filter(|loss| loss.is_fatal).count();
         let is_lost = || were_protected.contains(&group.name) || fatal > design.fatal_losses(&group.name);

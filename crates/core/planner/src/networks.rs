@@ -85,7 +85,7 @@ pub(crate) fn leaves(view: &View, name: &str) -> String {
         [] => format!("the nodes still hear each other over network {others}"),
         all if !then.nodes.iter().any(is_there) => match all {
             [one] => format!("{one} hears no other node"),
-            _ => "no node hears a majority of the others any more: without a witness, all stop what they run"
+            _ => "no node hears a majority of the others any more: a node without quorum stops its groups"
                 .to_owned(),
         },
         [one] => format!("{one} is cut off from the majority, which goes on over network {others}"),

@@ -2,6 +2,7 @@
 
 use super::design::Design;
 use model::desired::{GroupSpec, When};
+use model::stored::ClusterState;
 use planner::impact::Baseline;
 use planner::{CopyView, View};
 use std::collections::BTreeSet;
@@ -38,7 +39,13 @@ impl Health {
     }
 }
 
-pub(super) fn health(group: &GroupSpec, view: &View, baseline: &Baseline<'_>, design: &Design<'_>) -> Health {
+pub(super) fn health(
+    group: &GroupSpec,
+    state: &ClusterState,
+    view: &View,
+    baseline: &Baseline<'_>,
+    design: &Design<'_>,
+) -> Health {
     let known = view.groups.get(&group.name);
     let is_available =
         |copy: &&CopyView| view.nodes.iter().any(|n| n.name == copy.node && n.standing.is_available());
@@ -48,6 +55,9 @@ pub(super) fn health(group: &GroupSpec, view: &View, baseline: &Baseline<'_>, de
     if running.is_empty() {
         return match baseline.serving.contains_key(&group.name) {
             _ if is_meant_to_be_stopped(group, view, design) => Health::Stopped,
+            _ if state.groups.get(&group.name).is_some_and(|record| !record.restart_grace.is_empty()) => {
+                Health::Down("its state is unknown while the daemon of its node restarts".to_owned())
+            }
             true => Health::Down(format!("its start has not finished ({reason})")),
             false => Health::Down(reason.to_owned()),
         };

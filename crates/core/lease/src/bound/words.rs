@@ -79,7 +79,10 @@ impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Ebpf => "eBPF on its node (CAP_BPF): then one lease counts instead of two",
-            Self::Gate => "a lease gate on its node (CAP_NET_ADMIN, with CAP_BPF, or nftables on Linux 6.9)",
+            Self::Gate => {
+                "a lease gate on its node (CAP_NET_ADMIN, with CAP_BPF, or nftables on Linux 6.9; \
+                 a process needs CAP_BPF and cgroup v2)"
+            }
             Self::DeclareGate => {
                 "`exclusive = \"gate\"`, if it affects nothing outside its node but by network traffic of its \
                  own processes, and writes to no shared storage"

@@ -45,7 +45,10 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
         if answer.changed {
             let width = out.width();
             let groups = answer.protection.iter().map(|(name, protection)| (name.as_str(), protection));
-            out.say_block(&protection::summary(groups, width));
+            let forecast = protection::summary(groups, width);
+            if !forecast.is_empty() {
+                out.say_block(&format!("Forecast, once the groups have started:\n{forecast}"));
+            }
         }
         out.say_block(&summary(&args, &answer));
     }

@@ -65,7 +65,7 @@ fn choose_device(
     let paths = state.spec.fence(name);
     let Some(first) = paths.first() else {
         let next = format!(
-            "add `fence = [\"/etc/steadfast/fence-{name}\"]` to its [[node]], then: steadfast apply FILE"
+            "add `fence = [\"/etc/steadfast/fence-{name}\"]` to its [[node]], then: steadfast apply -f FILE"
         );
         return Err(conflict(format!("{name} has no fence device"), next));
     };
