@@ -71,7 +71,7 @@ pub(crate) async fn wait(
     let client = context.client()?;
     let mut known: BTreeMap<String, String> = BTreeMap::new();
     let began = Instant::now();
-    let mut moved = began;
+    let (mut moved, mut was_idle) = (began, false);
     loop {
         let asked = tokio::select! {
             groups = client.groups() => Some(groups),
@@ -98,7 +98,10 @@ pub(crate) async fn wait(
             if done(&groups) {
                 return Ok(Exit::Done);
             }
-            if !pending && moved.elapsed() > STILL && !roles_change(&client, &known, moved.elapsed()).await {
+            let still_for = moved.elapsed();
+            let is_idle = !pending && still_for > STILL && !roles_change(&client, &known, still_for).await;
+            // A promotion may finish between the two requests, so the groups are read once more before giving up.
+            if std::mem::replace(&mut was_idle, is_idle) && is_idle {
                 let failed = failed(&client, began.elapsed()).await;
                 return Err(stuck(&groups, &watched, changed, &failed)
                     .because(format!("the request may still apply; to undo it: `{undo}`")));

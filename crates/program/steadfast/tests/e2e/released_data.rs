@@ -65,7 +65,8 @@ fn assert_finds_everything(cluster: &Cluster, archive: &[u8], credential_names: 
     for node in nodes {
         let now = node.until("all nodes are there, and the group runs", |status| {
             let runs = status.groups.iter().any(|group| group.name == "web" && group.state == "online");
-            status.quorum.present == 3 && status.leader.is_some() && runs
+            let are_all_up = status.nodes.iter().all(|node| node.state != NodeState::Down);
+            status.quorum.present == 3 && are_all_up && status.leader.is_some() && runs
         });
         assert_eq!(lasting(&now), lasting(&before));
         assert_eq!(now.nodes[2].state, NodeState::Draining);
