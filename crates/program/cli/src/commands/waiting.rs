@@ -86,10 +86,7 @@ pub(crate) async fn wait(
             for group in groups.iter().filter(|group| watched(group)) {
                 let now = line(group);
                 if known.get(&group.name) != Some(&now) {
-                    match context.out.talks_to_terminal() {
-                        true => context.out.progress(&now),
-                        false => context.out.say(&now),
-                    }
+                    show_progress(context, &now);
                     known.insert(group.name.clone(), now);
                     moved = Instant::now();
                 }
@@ -111,6 +108,13 @@ pub(crate) async fn wait(
                 .next("steadfast status"));
         }
         sleep(LOOK).await;
+    }
+}
+
+fn show_progress(context: &mut Context<'_>, line: &str) {
+    match context.out.talks_to_terminal() {
+        true => context.out.progress(line),
+        false => context.out.say(line),
     }
 }
 
