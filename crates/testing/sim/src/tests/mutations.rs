@@ -65,7 +65,8 @@ fn a_voter_that_does_not_note_whom_it_answered_is_noticed() {
 
 #[test]
 fn a_place_that_replaces_a_record_which_another_has_changed_is_noticed() {
-    caught(Mutation::PlaceIgnoresConditions, PLACE, &["one leader"], 0);
+    // An overwritten vote keeps a replaced leader in office, or elects two in one term. The latter is much rarer.
+    caught(Mutation::PlaceIgnoresConditions, PLACE, SPLIT, 37);
 }
 
 #[test]
