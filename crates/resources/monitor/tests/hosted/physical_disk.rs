@@ -6,6 +6,7 @@ use crate::client::{Client, PATIENCE, says, text};
 use lab::{Host, Lab};
 use model::desired::Value;
 use resource_api::{Failure, Outcome, Verb, Verdict};
+use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 
 pub(crate) const IMAGE: &str = "/var/lib/disk.img";
@@ -254,10 +255,13 @@ fn users_are_ended_and_named() {
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());
 }
 
-/// Starts a program on the host, and returns when it has printed a line.
+/// Starts a script on the host that prints its process ID, and returns when that process has become `sleep`.
 fn started(host: &Host, script: &str) -> Ended {
     let mut child = Ended(host.command("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap());
-    std::io::Read::read_exact(child.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+    let mut pid = String::new();
+    BufReader::new(child.0.stdout.as_mut().unwrap()).read_line(&mut pid).unwrap();
+    let comm = format!("/proc/{}/comm", pid.trim());
+    lab::eventually("the script has run exec", PATIENCE, || says(host, "cat", &[&comm]).trim() == "sleep");
     child
 }
 
@@ -272,7 +276,7 @@ fn a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_end
         let shown = (!is_image).then(|| Loop::over(n1, IMAGE));
         open(&mut client, shown.as_ref().map_or(IMAGE, |shown| &shown.1), &[]);
         check_done(&client.call(Verb::Online));
-        let _user = started(n1, "exec 3>/srv/data/log; echo; exec sleep 1000");
+        let _user = started(n1, "exec 3>/srv/data/log; echo $$; exec sleep 1000");
         says(n1, "umount", &["--lazy", POINT]);
         for look in [Verb::Probe, Verb::LooksAlive] {
             check_failed(&client.call(look), Failure::Generic, &["mounted nowhere any more", "(sleep)"]);
@@ -295,7 +299,8 @@ fn the_agent_filesystem_is_not_believed_while_a_container_still_has_the_disk_mou
     let given = [("device", text(&disk.1)), ("directory", text(POINT)), ("fstype", text("ext4"))];
     client.open("ocf:heartbeat:Filesystem", &given);
     check_done(&client.call(Verb::Online));
-    let container = started(n1, "exec unshare --mount --propagation private sh -c 'echo; exec sleep 1000'");
+    let container =
+        started(n1, "exec unshare --mount --propagation private sh -c 'echo $$; exec sleep 1000'");
     for call in [Verb::Offline, Verb::Probe] {
         check_failed(
             &client.call(call),
@@ -316,7 +321,8 @@ fn a_disk_that_a_container_still_has_mounted_is_not_stopped_at_any_try() {
     make(n1, 16, &["mkfs.ext4", "-q"]);
     let mut client = monitor(n1);
     check_done(&client.call(Verb::Online));
-    let container = started(n1, "exec unshare --mount --propagation private sh -c 'echo; exec sleep 1000'");
+    let container =
+        started(n1, "exec unshare --mount --propagation private sh -c 'echo $$; exec sleep 1000'");
     for call in [Verb::Offline, Verb::Offline, Verb::Terminate, Verb::Probe] {
         let why = ["still mounted at /srv/data", "(sleep)", "nsenter --mount"];
         check_failed(&client.call(call), Failure::Generic, &why);
@@ -335,9 +341,9 @@ fn a_disk_that_a_program_writes_to_directly_is_not_stopped() {
     let shown = Loop::over(n1, IMAGE);
     let mut client = Client::start(n1);
     open(&mut client, &shown.1, &[]);
-    let reader = started(n1, &format!("exec 3<{}; echo; exec sleep 1000", shown.1));
+    let reader = started(n1, &format!("exec 3<{}; echo $$; exec sleep 1000", shown.1));
     assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "who only reads harms nobody");
-    let writer = started(n1, &format!("exec 3<>{}; echo; exec sleep 1000", shown.1));
+    let writer = started(n1, &format!("exec 3<>{}; echo $$; exec sleep 1000", shown.1));
     for call in [Verb::Probe, Verb::Offline] {
         check_failed(&client.call(call), Failure::Generic, &["open for writing", "(sleep)"]);
     }
