@@ -83,7 +83,9 @@ fn a_daemon_that_is_killed_leaves_only_its_lease_and_the_stopped_group_is_report
     n3.start();
     n3.tells(ResourceStoppedWithoutDaemon::ENTRY);
     n1.until("the group is offline", |status| status.groups[0].state == "offline");
+    assert_eq!(starts(n3), 1, "nothing is started in maintenance mode");
     n1.ok("maintenance off");
-    is_online_on(n1, "web", "n3");
-    assert_eq!(starts(n3), 2);
+    // The leader may not have heard from n3 again yet, so any node may get the group.
+    n1.until("the group is online", |status| status.groups[0].state == "online");
+    assert_eq!(cluster.nodes().filter(|node| is_running(*node)).count(), 1);
 }
