@@ -5,7 +5,7 @@
  *
  *   cc -shared -fPIC -DVENDOR_VERSION=4 -Wl,-soname,libvendor.so -o libvendor.so.4 vendor_helper.c
  *   ln -s libvendor.so.4 libvendor.so
- *   cc -shared -fPIC -I../../../crates/resources/resource-api/include -o vendor_disk.so vendor_disk.c \
+ *   cc -shared -fPIC -I../../../crates/core/resource-api/include -o vendor_disk.so vendor_disk.c \
  *      -L. -lvendor -Wl,-rpath,'$ORIGIN'
  */
 #define _POSIX_C_SOURCE 200809L

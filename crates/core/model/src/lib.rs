@@ -12,6 +12,7 @@
 
 pub mod address;
 pub mod desired;
+pub mod duration;
 pub mod ids;
 pub mod moment;
 pub mod names;
@@ -20,6 +21,7 @@ pub mod stored;
 pub mod time;
 
 pub use address::{AbsolutePath, Endpoint, Network};
+pub use duration::HumanDuration;
 pub use ids::{
     BaselineGeneration, ClusterId, ContentHash, Generation, Incarnation, NodeId, RequestId, Revision,
     RolloutId, TokenId,

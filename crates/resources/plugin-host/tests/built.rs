@@ -33,7 +33,7 @@ impl Libraries {
     pub(crate) fn compile(&self, name: &str, source: &str, options: &[&str]) -> PathBuf {
         let mut cc = Command::new("cc");
         cc.current_dir(self.0.path()).args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-pthread"]);
-        cc.arg("-I").arg(root().join("crates/resources/resource-api/include")).args(["-o", name]);
+        cc.arg("-I").arg(root().join("crates/core/resource-api/include")).args(["-o", name]);
         let output = cc.arg(root().join(source)).args(options).output().expect("a C compiler");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         self.path(name)

@@ -19,7 +19,7 @@ const SOURCES: [(&str, &str); 5] = [
     ("vendor_disk.c", include_str!("../../../../../examples/plugins/c/vendor_disk.c")),
     ("vendor_helper.c", include_str!("../../../../../examples/plugins/c/vendor_helper.c")),
     ("vendor_helper.h", include_str!("../../../../../examples/plugins/c/vendor_helper.h")),
-    ("steadfast_plugin.h", include_str!("../../../../resources/resource-api/include/steadfast_plugin.h")),
+    ("steadfast_plugin.h", include_str!("../../../../core/resource-api/include/steadfast_plugin.h")),
     ("vendor.sh", include_str!("vendor.sh")),
 ];
 

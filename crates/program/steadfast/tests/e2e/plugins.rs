@@ -46,7 +46,7 @@ impl Vendor {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
         let mut cc = Command::new("cc");
         cc.current_dir(self.0.path()).args(["-shared", "-fPIC", "-o", name]);
-        cc.arg("-I").arg(root.join("crates/resources/resource-api/include"));
+        cc.arg("-I").arg(root.join("crates/core/resource-api/include"));
         let output = cc.arg(root.join("examples/plugins/c").join(source)).args(options).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
