@@ -1,4 +1,4 @@
-//! The commands, noun and verb, and what is said when they are used wrongly.
+//! The top-level command tree, and the reporting of usage errors.
 
 use crate::commands::{
     apply, attribute, baseline, bundle, check, cluster, completion, component, credential, demo, doctor,
@@ -11,8 +11,8 @@ use clap::{Parser, Subcommand};
 
 /// Failover cluster server for Linux.
 ///
-/// Steadfast keeps each service running on exactly one healthy node, and says why it runs where
-/// it does. Every command asks the daemon of this machine, or with --server any node of a cluster.
+/// Steadfast keeps each service running on exactly one healthy node and explains every placement decision.
+/// Commands connect to the local daemon or, with --server, to any node of a cluster.
 #[derive(Debug, Parser)]
 #[command(name = "steadfast", version, arg_required_else_help = true, after_help = exit_codes())]
 pub(crate) struct Cli {
@@ -22,41 +22,42 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// What can be done.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the node's daemon in the foreground
+    /// Run the node daemon in the foreground
     ///
-    /// Start it first, also on a node that belongs to no cluster yet; `steadfast init` or
-    /// `steadfast join` comes after. It reads the node's own file (--config) and nothing else.
-    /// SIGTERM stops it in order. Where systemd started it, it says when it is ready.
+    /// Start the daemon before `steadfast init` or `steadfast join`, even if the node does not belong to a cluster
+    /// yet. The daemon takes its settings only from the node configuration (--config). SIGTERM shuts it down
+    /// gracefully. When started by systemd, it sends a readiness notification.
     Run,
-    /// Vote in clusters of two nodes, on a third machine
+    /// Run a witness, the tiebreaker for two-node clusters, on a third machine
     #[command(subcommand)]
     Witness(WitnessCommand),
     Init(init::Args),
     Join(join::Args),
-    /// Make and list join tokens
+    /// Create and list join tokens
     #[command(subcommand)]
     Token(token::Command),
     Status(status::Args),
-    /// Print a link to the web console of this node
+    /// Print a sign-in link for the web console of this node
     ///
-    /// The link signs a browser in, once and within two minutes. The browser warns of the certificate, because the
-    /// cluster's own authority has made it: compare the fingerprint. Where the node's port cannot be reached, open the
-    /// local socket instead: ssh -L 7480:/run/steadfast/steadfast.sock root@NODE, then http://localhost:7480/console/
+    /// The link can be used once and expires after two minutes. The browser shows a certificate warning because the
+    /// certificate is issued by the cluster CA; compare the fingerprint before you accept it. If the node's port is
+    /// unreachable, forward the local socket with `ssh -L 7480:/run/steadfast/steadfast.sock root@NODE` and open
+    /// http://localhost:7480/console/
     Console,
     Apply(apply::Args),
-    /// Print the declarative file as it was applied, byte for byte
+    /// Print the cluster configuration exactly as it was last applied
     Export,
     Import(import::Args),
     /// Upgrade all nodes, one at a time
     #[command(subcommand)]
     Cluster(cluster::Command),
-    /// Set the third vote of two nodes, and go on after the majority was lost for good
+    /// Configure the tiebreaker, or force quorum after a permanent loss of the majority
     #[command(subcommand)]
     Quorum(quorum::Command),
-    /// List, drain, pause, resume and evict nodes
+    /// List, drain, pause, resume, fence and evict nodes
     #[command(subcommand)]
     Node(node::Command),
     /// List, show, move, start and stop groups
@@ -66,29 +67,29 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Resource(resource::Command),
     Maintenance(maintenance::Args),
-    /// List, set and remove attributes of the cluster and of nodes
+    /// List, set and remove cluster and node attributes
     #[command(subcommand)]
     Attribute(attribute::Command),
-    /// Test notifications
+    /// Send test notifications
     #[command(subcommand)]
     Notify(notify::Command),
     /// List, show and test resource types
     #[command(subcommand)]
     Type(types::Command),
-    /// Say what resources stand on, and whether it is what was validated
+    /// List the files that resources depend on, and compare them with the baseline
     #[command(subcommand)]
     Component(component::Command),
-    /// Capture, raise, roll back and sign what nodes are measured by
+    /// Capture, raise, roll back and sign the baseline of validated components
     #[command(subcommand)]
     Baseline(baseline::Command),
-    /// Make, look at and install bundles of new files and packages: a service pack, an option pack
+    /// Build, inspect, verify and install signed bundles of files and packages
     #[command(subcommand)]
     Bundle(bundle::Command),
     Repair(repair::Args),
-    /// Begin a rollout, look at it, pause, resume or abort it
+    /// Start, monitor, pause, resume or abort a rollout
     #[command(subcommand)]
     Rollout(rollout::Command),
-    /// Say what package managers may not do on this node, and let something through
+    /// Manage the package guard, which blocks downgrades of components on this node
     #[command(subcommand)]
     Guard(guard::Command),
     Plan(plan::Args),
@@ -97,48 +98,49 @@ pub(crate) enum Command {
     Events(events::Args),
     Explain(explain::Args),
     Doctor(doctor::Args),
-    /// Make, list and revoke credentials for use from elsewhere
+    /// Create, list and revoke credentials for remote access
     #[command(subcommand)]
     Credential(credential::Command),
-    /// List and end the sessions of the web console
+    /// List and end web console sessions
     #[command(subcommand)]
     Session(session::Command),
     Completion(completion::Args),
     Man(man::Args),
     Demo(demo::DemoArgs),
-    /// What the daemon starts to look after resources; of no use by hand
+    /// Run the resource monitor (internal; started by the daemon)
     #[command(hide = true)]
     Monitor,
-    /// What the daemon starts to hold the table of nftables when it does not; of no use by hand
+    /// Keep the nftables table open while the daemon is not running (internal; started by the daemon)
     #[command(hide = true)]
     GateKeeper(GateKeeperArgs),
-    /// What `type test --record` starts to see which files are read; of no use by hand
+    /// Record the files that a process tree reads (internal; started by `type test --record`)
     #[command(hide = true)]
     Trace(TraceArgs),
 }
 
-/// What a witness does.
+/// The `witness` subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum WitnessCommand {
     /// Run the witness in the foreground
     ///
-    /// A witness votes and runs nothing, so that of two nodes either can fail. It needs no rights, and serves
-    /// several clusters. Its own file (--config) is like a node's. `steadfast join`, on this machine, makes it the
-    /// witness of a cluster; `steadfast status` says where it votes.
+    /// A witness votes but runs no resources, so that a two-node cluster survives the loss of either node. It needs
+    /// no privileges and can serve several clusters. Its configuration (--config) has the same format as a node
+    /// configuration. Run `steadfast join` on this machine to add the witness to a cluster, and `steadfast status`
+    /// to list the clusters in which it votes.
     Run,
 }
 
-/// What `trace` is told.
+/// The arguments of `trace`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TraceArgs {
-    /// The process whose children are followed
+    /// ID of the process whose children are traced
     pub(crate) process: u32,
 }
 
-/// What `gate-keeper` is told.
+/// The arguments of `gate-keeper`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GateKeeperArgs {
-    /// The socket at which it hands out what it holds
+    /// Socket on which the gate keeper hands over the table that it holds
     pub(crate) socket: std::path::PathBuf,
 }
 
@@ -147,10 +149,10 @@ fn exit_codes() -> String {
     format!("Exit codes: {}.", codes.join(", "))
 }
 
-/// Prints help, the version, or what is wrong with the arguments.
+/// Prints the help, the version or a usage error, and returns the exit code.
 pub(crate) fn explain_usage(error: &clap::Error) -> Exit {
-    // clap knows by itself which stream it is, and whether that is a terminal. If nobody can hear
-    // it, nothing is lost that the exit code does not say.
+    // clap selects the stream and detects a terminal. A write error is ignored, because the exit code
+    // still reports the outcome.
     let _ = error.print();
     if error.use_stderr() { Exit::Usage } else { Exit::Done }
 }

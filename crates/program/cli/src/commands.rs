@@ -1,4 +1,4 @@
-//! The commands, one file each: what its arguments are, what it asks, what it prints.
+//! The commands. Each module defines the arguments, the requests and the output of one command.
 
 pub(crate) mod apply;
 pub(crate) mod attribute;
@@ -45,7 +45,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use std::time::Duration;
 
-/// Does what a command says.
+/// Runs a parsed command.
 pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
     match command {
         Command::Init(args) => init::run(args, context).await,
@@ -86,26 +86,26 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
         | Command::Demo(_)
         | Command::Monitor
         | Command::GateKeeper(_)
-        | Command::Trace(_) => Err(Failure::new("this command does not ask a node")),
+        | Command::Trace(_) => Err(Failure::new("this command cannot be run as a client command")),
     }
 }
 
-/// How to print.
+/// The output format.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct Format {
-    /// Print the answer as JSON
+    /// Print the output as JSON
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Reads `15m` or `1h` as an argument.
+/// Parses a non-zero duration argument such as `15m` or `1h`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     model::desired::parse_duration(text)
         .filter(|duration| !duration.is_zero())
-        .ok_or_else(|| "expected a whole number and its unit, such as 90s, 15m, 1h or 7d".to_owned())
+        .ok_or_else(|| "expected an integer with a unit, such as 90s, 15m, 1h or 7d".to_owned())
 }
 
-/// A failure to find `given` among `known`, with the nearest of them.
+/// Builds the error for a name that is not in `known`. `list` is the command that lists the valid names.
 pub(crate) fn not_found<'n>(
     kind: &str,
     given: &str,
@@ -115,7 +115,7 @@ pub(crate) fn not_found<'n>(
     with_nearest(Failure::new(format!("no {kind} named `{given}`")).next(list), given, known)
 }
 
-/// The same failure, with the nearest of `known` if `given` is probably a mistyped one.
+/// Adds a "did you mean" suggestion to `failure` if `given` looks like a misspelling of a name in `known`.
 pub(crate) fn with_nearest<'n>(
     failure: Failure,
     given: &str,
@@ -123,7 +123,7 @@ pub(crate) fn with_nearest<'n>(
 ) -> Failure {
     let distance = |name: &str| strsim::osa_distance(name, given);
     let nearest = known.min_by_key(|name| distance(name));
-    // One slip of the finger in three letters is a mistyped name; more is another name.
+    // Up to one edit per three characters counts as a typo; more is a different name.
     match nearest.filter(|name| distance(name) <= given.chars().count().div_ceil(3)) {
         Some(nearest) => failure.because(format!("did you mean `{nearest}`?")),
         None => failure,

@@ -1,4 +1,4 @@
-//! The context of a command: the writer, and a client made from the settings.
+//! The context of a command: its output writer, and an API client built from the settings.
 
 use crate::failure::Failure;
 use crate::files;
@@ -10,43 +10,43 @@ use model::{Endpoint, Secret};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
-/// The longest PEM or token file that is read: a chain of certificates is some kilobytes.
+/// The maximum size of a PEM or token file. A certificate chain is only a few kilobytes.
 const CREDENTIAL_BYTES_MAX: u64 = 1 << 20;
 
-/// The longest node file that is read.
+/// The maximum size of the node configuration.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
 /// The context of a command.
 pub(crate) struct Context<'a> {
-    /// Where its words go.
+    /// The writer for standard output and standard error.
     pub(crate) out: &'a mut Out,
     global: &'a Global,
 }
 
 impl<'a> Context<'a> {
-    /// For a command with these options.
+    /// Creates the context for a command with the given global options.
     pub(crate) fn new(out: &'a mut Out, global: &'a Global) -> Self {
         Self { out, global }
     }
 
-    /// Where the daemon of this machine has its files.
+    /// Returns the data directory of the local daemon.
     pub(crate) fn data_dir(&self) -> Result<PathBuf, Failure> {
         data_dir(self.global, &settings::from_process)
     }
 
-    /// The cluster's groups. A witness knows none, and does not say that there are none.
+    /// Fetches the cluster's groups. Fails on a witness, where an empty list would be misleading.
     pub(crate) async fn groups(&self) -> Result<Vec<GroupShown>, Failure> {
         let status = self.client()?.status().await?;
         match status.standing.phase {
             Phase::Witness => {
-                Err(Failure::new(format!("{} is a witness: it knows nothing of groups", status.node))
-                    .next("ask a node of the cluster, with --server ADDRESS"))
+                Err(Failure::new(format!("{} is a witness and has no information about groups", status.node))
+                    .next("connect to a cluster node with --server ADDRESS"))
             }
             _ => Ok(status.groups),
         }
     }
 
-    /// A client for the node that the settings name.
+    /// Returns a client for the node that the settings select.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         Ok(target(self.global, &settings::from_process)?.client()?.if_revision(self.if_revision()))
     }
@@ -57,32 +57,32 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Where the daemon of this machine has its files, as the node's file says.
+/// Returns the data directory of the local daemon, according to the node configuration.
 pub(crate) fn data_dir(global: &Global, environment: Environment<'_>) -> Result<PathBuf, Failure> {
     let path = config_path(global, environment);
-    let is_named = named(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
-    if !is_named && matches!(path.try_exists(), Ok(false)) {
+    let is_explicit = named(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
+    if !is_explicit && matches!(path.try_exists(), Ok(false)) {
         return Ok(PathBuf::from(settings::DATA_DIR_DEFAULT));
     }
     let data_dir = node_file(&path)?.data_dir;
     Ok(data_dir.unwrap_or_else(|| PathBuf::from(settings::DATA_DIR_DEFAULT)))
 }
 
-/// Whom to ask.
+/// The connection target.
 #[derive(Debug, PartialEq, Eq)]
 enum Target {
     Socket(PathBuf),
     Network { servers: Vec<Endpoint>, ca: PathBuf, proof: Proof },
 }
 
-/// The proof of the caller's identity.
+/// The files with which the client authenticates.
 #[derive(Debug, PartialEq, Eq)]
 enum Proof {
     Token(PathBuf),
     Certificate { certificate: PathBuf, key: PathBuf },
 }
 
-/// The file that a daemon reads.
+/// Returns the path of the node configuration.
 pub(crate) fn config_path(global: &Global, environment: Environment<'_>) -> PathBuf {
     named(global.config.as_ref(), settings::CONFIG.variable, environment)
         .unwrap_or_else(|| PathBuf::from(settings::CONFIG.default))
@@ -113,16 +113,16 @@ fn servers_of(environment: Environment<'_>) -> Result<Vec<Endpoint>, Failure> {
     servers
         .map(settings::address)
         .collect::<Result<_, _>>()
-        .map_err(|why| Failure::usage(format!("{} is not usable", settings::SERVER.variable)).because(why))
+        .map_err(|why| Failure::usage(format!("{} is invalid", settings::SERVER.variable)).because(why))
 }
 
 fn network(servers: Vec<Endpoint>, global: &Global, environment: Environment<'_>) -> Result<Target, Failure> {
     let missing = |what: &str| {
-        Failure::usage(format!("a server is named, and {what} is not"))
-            .next("steadfast credential create NAME --out DIR, on a node: it makes the files for this")
+        Failure::usage(format!("connecting to a server requires {what}"))
+            .next("run `steadfast credential create NAME --out DIR` on a node to create the required files")
     };
     let ca = named(global.ca.as_ref(), settings::CA.variable, environment)
-        .ok_or_else(|| missing(&format!("the cluster's authority ({})", settings::CA.option)))?;
+        .ok_or_else(|| missing(&format!("the cluster CA certificate ({})", settings::CA.option)))?;
     let token = named(global.api_token_file.as_ref(), settings::API_TOKEN_FILE.variable, environment);
     let certificate = named(global.client_cert.as_ref(), settings::CLIENT_CERT.variable, environment);
     let key = named(global.client_key.as_ref(), settings::CLIENT_KEY.variable, environment);
@@ -130,36 +130,36 @@ fn network(servers: Vec<Endpoint>, global: &Global, environment: Environment<'_>
         (Some(token), None, None) => Proof::Token(token),
         (None, Some(certificate), Some(key)) => Proof::Certificate { certificate, key },
         (None, None, None) => {
-            return Err(missing("who asks (--api-token-file, or --client-cert with --client-key)"));
+            return Err(missing("a credential (--api-token-file, or --client-cert with --client-key)"));
         }
-        (None, Some(_), None) => return Err(missing("the certificate's key (--client-key)")),
-        (None, None, Some(_)) => return Err(missing("the key's certificate (--client-cert)")),
+        (None, Some(_), None) => return Err(missing("the client certificate's key (--client-key)")),
+        (None, None, Some(_)) => return Err(missing("the client key's certificate (--client-cert)")),
         (Some(_), ..) => {
-            return Err(Failure::usage("an API token and a client certificate are both named")
-                .because("a server is shown one of them; leave out the options or variables of the other"));
+            return Err(Failure::usage("both an API token and a client certificate are specified")
+                .because("only one can be used; remove the options or environment variables of the other"));
         }
     };
     Ok(Target::Network { servers, ca, proof })
 }
 
-/// The socket that the node's file names. Only the default file may be missing: a file that
-/// somebody named and that is not there must not lead to some other node's socket.
+/// Returns the socket from the node configuration. Only the default file may be missing: if an explicitly
+/// specified file were skipped, the command could connect to another node's socket.
 fn socket(global: &Global, environment: Environment<'_>) -> Result<Target, Failure> {
     let path = config_path(global, environment);
-    let is_named = named(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
-    if !is_named && matches!(path.try_exists(), Ok(false)) {
+    let is_explicit = named(global.config.as_ref(), settings::CONFIG.variable, environment).is_some();
+    if !is_explicit && matches!(path.try_exists(), Ok(false)) {
         return Ok(Target::Socket(PathBuf::from(settings::SOCKET_DEFAULT)));
     }
     socket_in(&path).map(Target::Socket)
 }
 
 fn socket_in(path: &Path) -> Result<PathBuf, Failure> {
-    let hint = |failure: Failure| failure.next("the same command with --socket PATH needs no file");
+    let hint = |failure: Failure| failure.next("use --socket PATH to connect without a node configuration");
     let file = node_file(path).map_err(hint)?;
     Ok(file.socket.unwrap_or_else(|| PathBuf::from(settings::SOCKET_DEFAULT)))
 }
 
-/// The node's file, as far as a client needs it. The daemon is strict about the rest.
+/// The keys of the node configuration that the client needs. The daemon validates the rest.
 #[derive(Deserialize)]
 struct NodeFile {
     socket: Option<PathBuf>,
@@ -167,9 +167,9 @@ struct NodeFile {
 }
 
 fn node_file(path: &Path) -> Result<NodeFile, Failure> {
-    let text = files::read_text(path, "the node's file", CONFIG_BYTES_MAX)?;
+    let text = files::read_text(path, "the node configuration", CONFIG_BYTES_MAX)?;
     toml::from_str(&text).map_err(|error| {
-        Failure::new(format!("the node's file {} is not valid", path.display())).because(error)
+        Failure::new(format!("the node configuration {} is not valid", path.display())).because(error)
     })
 }
 
@@ -187,9 +187,9 @@ impl Target {
                 key_pem: Secret::new(read(key, "the client key")?),
             },
         };
-        let ca_pem = read(&ca, "the cluster's authority")?;
+        let ca_pem = read(&ca, "the cluster CA certificate")?;
         Client::tls(servers, &ca_pem, auth)
-            .map_err(|error| Failure::new("the named server cannot be asked").because(error))
+            .map_err(|error| Failure::new("cannot set up the connection to the server").because(error))
     }
 }
 
@@ -258,7 +258,7 @@ mod tests {
         let both = [ca[0], ca[1], ("STEADFAST_CLIENT_CERT", "/c"), ("STEADFAST_API_TOKEN_FILE", "/t")];
         let name = [("STEADFAST_SERVER", "n1")];
         let cases: [(&[(&str, &str)], &str); 5] =
-            [(&server, "--ca"), (&ca, "who asks"), (&half, "--client-key"), (&both, "both"), (&name, "n1")];
+            [(&server, "--ca"), (&ca, "a credential"), (&half, "--client-key"), (&both, "both"), (&name, "n1")];
         for (variables, word) in cases {
             let failure = target(&Global::default(), &with(variables)).unwrap_err();
             assert_eq!(failure.exit(), Exit::Usage);

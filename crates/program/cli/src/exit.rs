@@ -1,4 +1,4 @@
-//! Exit codes, a promise to scripts.
+//! Exit codes. They are a stable interface for scripts.
 
 use std::process::ExitCode;
 
@@ -6,33 +6,33 @@ use std::process::ExitCode;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// Done.
+    /// The command succeeded.
     Done = 0,
-    /// Refused, or failed.
+    /// The request was rejected, or the command failed.
     Failed = 1,
-    /// The arguments are wrong; nothing was tried.
+    /// The arguments are invalid; nothing was attempted.
     Usage = 2,
-    /// A dry run found that something would change, a check that a failure would leave a group down, or an article
-    /// matches.
+    /// A dry run found changes, `check` found a failure that would leave a group down, or `doctor` found a
+    /// matching article.
     WouldChange = 3,
-    /// No node answered.
+    /// No node responded.
     NoAnswer = 4,
 }
 
 impl Exit {
-    /// Each with its meaning, for the reference and the help.
+    /// Each exit code with its description, for the reference and the help.
     pub(crate) const MEANINGS: [(Self, &'static str); 5] = [
-        (Self::Done, "done"),
-        (Self::Failed, "refused or failed"),
-        (Self::Usage, "the arguments are wrong"),
+        (Self::Done, "success"),
+        (Self::Failed, "the request was rejected or failed"),
+        (Self::Usage, "invalid arguments"),
         (
             Self::WouldChange,
-            "a dry run found that something would change, `check` that a group would be down, or `doctor` that an article matches",
+            "a dry run found changes, `check` found a group that would be down, or `doctor` found a known problem",
         ),
-        (Self::NoAnswer, "no node answered"),
+        (Self::NoAnswer, "no node responded"),
     ];
 
-    /// Its number.
+    /// The numeric exit code.
     pub(crate) fn code(self) -> u8 {
         self as u8
     }

@@ -1,92 +1,92 @@
-//! A command's failure: the action that failed, the reason, and the next command.
+//! The error of a command: the action that failed, the reasons, and the command to run next.
 
 use crate::exit::Exit;
 use crate::paint::{Tone, clean, tone};
 use api::client::ClientError;
 use std::fmt::Display;
 
-/// The failure of a command.
+/// The error type of all commands.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Whoever read our standard output has seen enough. That is no failure of ours.
+    /// The reader closed standard output. This is not reported as an error.
     ReaderGone,
-    /// Everything else.
+    /// Any other error.
     Message(Box<FailureMessage>),
 }
 
-/// A failure in words.
+/// The parts of an error message.
 #[derive(Debug)]
 pub(crate) struct FailureMessage {
-    /// What the process exits with.
+    /// The exit code.
     pub(crate) exit: Exit,
-    /// Told before the rest, as it is: places in a file.
+    /// Rendered source diagnostics, printed verbatim before the message.
     pub(crate) places: String,
-    /// What failed, on what.
+    /// The action that failed and its object.
     pub(crate) what: String,
-    /// Why, a line each.
+    /// The reasons, one per line.
     pub(crate) why: Vec<String>,
-    /// The command that helps.
+    /// The suggested next command.
     pub(crate) next: Option<String>,
 }
 
 impl Failure {
-    /// A failure of which nothing but its name is known yet.
+    /// Creates an error with exit code 1 and no reasons.
     pub(crate) fn new(what: impl Into<String>) -> Self {
         let what = what.into();
-        let told =
+        let message =
             FailureMessage { exit: Exit::Failed, places: String::new(), what, why: Vec::new(), next: None };
-        Self::Message(Box::new(told))
+        Self::Message(Box::new(message))
     }
 
-    /// The arguments or settings are wrong.
+    /// Creates an error for invalid arguments or settings (exit code 2).
     pub(crate) fn usage(what: impl Into<String>) -> Self {
         Self::new(what).into_usage()
     }
 
-    /// The same, as a fault of the arguments.
+    /// Turns this error into a usage error.
     pub(crate) fn into_usage(self) -> Self {
-        self.change(|told| told.exit = Exit::Usage)
+        self.change(|message| message.exit = Exit::Usage)
     }
 
-    /// The same, with a reason more.
+    /// Appends a reason.
     pub(crate) fn because(self, why: impl Display) -> Self {
-        self.change(|told| told.why.push(why.to_string()))
+        self.change(|message| message.why.push(why.to_string()))
     }
 
-    /// The same, with the command that helps.
+    /// Sets the suggested next command.
     pub(crate) fn next(self, command: impl Into<String>) -> Self {
-        self.change(|told| told.next = Some(command.into()))
+        self.change(|message| message.next = Some(command.into()))
     }
 
-    /// The same, with places in a file before it.
+    /// Sets the source diagnostics that precede the message.
     pub(crate) fn places(self, places: String) -> Self {
-        self.change(|told| told.places = places)
+        self.change(|message| message.places = places)
     }
 
     fn change(mut self, change: impl FnOnce(&mut FailureMessage)) -> Self {
-        if let Self::Message(told) = &mut self {
-            change(told);
+        if let Self::Message(message) = &mut self {
+            change(message);
         }
         self
     }
 
-    /// What the process exits with.
+    /// The exit code for this error.
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::ReaderGone => Exit::Done,
-            Self::Message(told) => told.exit,
+            Self::Message(message) => message.exit,
         }
     }
 
-    /// The text for standard error; empty if there is nothing to tell.
+    /// Renders the text for standard error; empty for a broken pipe.
     pub(crate) fn render(&self) -> String {
-        let Self::Message(told) = self else { return String::new() };
-        let mut text = told.places.clone();
-        text.push_str(&format!("{} {}\n", tone("error:", Tone::Bad), clean(&told.what)));
-        for why in &told.why {
+        let Self::Message(message) = self else { return String::new() };
+        let mut text = message.places.clone();
+        text.push_str(&format!("{} {}\n", tone("error:", Tone::Bad), clean(&message.what)));
+        for why in &message.why {
             text.push_str(&format!("  {}\n", clean(why)));
         }
-        if let Some(next) = &told.next {
+        if let Some(next) = &message.next {
             text.push_str(&format!("  {} {}\n", tone("next:", Tone::Strong), clean(next)));
         }
         text
@@ -129,11 +129,11 @@ mod tests {
         let refused: Failure = ClientError::from(Problem::new(ProblemKind::Conflict, "no")).into();
         assert_eq!(refused.exit(), Exit::Failed);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let silence = runtime.block_on(Client::unix("/nonexistent/s").status()).unwrap_err();
-        let silence = Failure::from(silence);
-        assert_eq!(silence.exit(), Exit::NoAnswer);
+        let error = runtime.block_on(Client::unix("/nonexistent/s").status()).unwrap_err();
+        let error = Failure::from(error);
+        assert_eq!(error.exit(), Exit::NoAnswer);
         assert_eq!(
-            shown(&silence),
+            shown(&error),
             "error: the Steadfast daemon of this machine cannot be reached\n  \
              /nonexistent/s: no such socket: the daemon is not running, or its `socket` is another path\n  \
              next: systemctl status steadfast; without systemd: steadfast run\n"

@@ -1,6 +1,6 @@
-//! Doors for the fuzz targets: what a person sees of an answer, without colours.
+//! Entry points for the fuzz targets. They render responses as plain text.
 //!
-//! Nothing here is called by a command. Each function leads to the code that commands run.
+//! No command calls these functions, but each one runs the same rendering code as the commands.
 
 use crate::failure::Failure;
 use crate::paint::paint;
@@ -9,19 +9,19 @@ use api::Status;
 use api::client::ClientError;
 use model::stored::EventRecord;
 
-/// The text of `status`, in so many columns.
+/// Renders `status` for a terminal of `width` columns.
 #[must_use]
 pub fn status(status: &Status, width: Option<u16>) -> String {
     paint(&render::status::status(status, width), false)
 }
 
-/// The line of an event.
+/// Renders an event as one line.
 #[must_use]
 pub fn event(event: &EventRecord) -> String {
     paint(&render::events::line(event), false)
 }
 
-/// What is said of a failure.
+/// Renders a client error.
 #[must_use]
 pub fn failure(error: ClientError) -> String {
     paint(&Failure::from(error).render(), false)

@@ -1,16 +1,16 @@
-//! Expected texts in files. `UPDATE_GOLDEN=1 cargo test -p cli` writes them anew; the difference
-//! is then reviewed like any other.
+//! Golden file checks. `UPDATE_GOLDEN=1 cargo test -p cli` regenerates the files; review the diff like any other
+//! change.
 
 use crate::paint::paint;
 use std::path::PathBuf;
 
-/// Holds `text` against `tests/golden/NAME`.
+/// Compares `text` with `tests/golden/NAME`.
 pub(crate) fn check(name: &str, text: &str) {
     check_at(&format!("tests/golden/{name}"), text);
 }
 
-/// Holds what is shown on a terminal of 80 columns against `tests/golden/NAME`. Every line has to fit, so that no
-/// terminal breaks it where it likes.
+/// Compares output for an 80-column terminal with `tests/golden/NAME`. Every line must fit, so that the terminal
+/// never breaks one at an arbitrary position.
 pub(crate) fn check_screen(name: &str, toned: &str) {
     let text = paint(toned, false);
     let wide: Vec<&str> = text.lines().filter(|line| line.chars().count() > 80).collect();
@@ -18,7 +18,7 @@ pub(crate) fn check_screen(name: &str, toned: &str) {
     check(name, &text);
 }
 
-/// Holds `text` against a file, by its path from this crate's folder.
+/// Compares `text` with the file at `path`, relative to this crate's directory.
 pub(crate) fn check_at(path: &str, text: &str) {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(path);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
@@ -26,5 +26,5 @@ pub(crate) fn check_at(path: &str, text: &str) {
         std::fs::write(&file, text).unwrap();
     }
     let expected = std::fs::read_to_string(&file).unwrap_or_default();
-    assert_eq!(expected, text, "{path} differs; if the new text is right: UPDATE_GOLDEN=1 cargo test -p cli");
+    assert_eq!(expected, text, "{path} differs; to accept the new text: UPDATE_GOLDEN=1 cargo test -p cli");
 }

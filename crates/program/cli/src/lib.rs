@@ -1,16 +1,15 @@
-//! The command line: one file per command.
+//! The command-line client, with one module per command.
 //!
-//! It is a client: whatever it knows of a cluster comes through [`api::client`], over the local
-//! socket or over TLS, so nothing can be done here that a program could not do as well. Only
-//! with `--file` it plans by itself (`offline`), with the planner that every node has. `run`, `demo`,
-//! `monitor`, `gate-keeper` and `trace` are handed over to whoever calls [`main`], because this crate knows
-//! neither the daemon, nor the lab, nor any resource type, nor the kernel.
+//! All cluster access goes through [`api::client`], over the local socket or TLS, so any other program can do
+//! what this client does. With `--file`, it plans locally (`offline`) with the same planner that the nodes use.
+//! `run`, `demo`, `monitor`, `gate-keeper` and `trace` are delegated to the caller of [`main`], because this crate
+//! does not depend on the daemon, the lab, any resource type or the kernel interfaces.
 //!
-//! Data goes to standard output, talk to standard error, all of it through one writer (`out`).
-//! A failure says what failed, why, and the next command (`failure`); its exit code is one of
-//! five (`exit`). Every option, variable and default is declared in `settings`.
+//! Data goes to standard output and messages go to standard error, all through one writer (`out`). An error states
+//! what failed, why, and the next command (`failure`). There are five exit codes (`exit`). All global options,
+//! environment variables and defaults are declared in `settings`.
 //!
-//! Read next: `args` for the commands, `commands/status.rs` as the pattern of one.
+//! Start with `args` for the command tree, and `commands/status.rs` for a typical command.
 
 mod args;
 mod commands;
@@ -42,9 +41,11 @@ use out::Out;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Reads the program's arguments and does what they say. `run` is the daemon, `witness` the witness, `demo` the
-/// demonstration, `monitor` the resource monitor, `gate_keeper` what holds the gate's table, at a path, `trace`
-/// what sees which files a process and its children read; they are called before anything else is started.
+/// Parses the program's arguments and runs the command.
+///
+/// The callbacks implement the commands that are not clients: `run` is the daemon, `witness` the witness, `demo`
+/// the demo and `monitor` the resource monitor. `gate_keeper` holds the gate's table and takes a socket path, and
+/// `trace` records the files that a process tree reads. Each is called before any runtime or thread is started.
 #[must_use]
 pub fn main(
     run: fn(RunArgs) -> ExitCode,
@@ -76,12 +77,12 @@ pub fn main(
     }
 }
 
-/// One thread: a command makes one request, and its start-up time is part of every script's.
+/// Runs a client command on a single-threaded runtime, which is enough for its requests and starts quickly.
 fn on_runtime(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .enable_time()
         .build()
-        .map_err(|error| Failure::new("the program cannot start").because(error))?;
+        .map_err(|error| Failure::new("cannot start the async runtime").because(error))?;
     runtime.block_on(commands::dispatch(command, context))
 }

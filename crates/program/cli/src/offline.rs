@@ -1,10 +1,9 @@
-//! The planner's input, which `plan`, `explain` and `check` have in common.
+//! Builds the planner input for `plan`, `explain` and `check`.
 //!
-//! Without `--file` a node is asked for it: what is known now, or what was when a plan was made. With it,
-//! no daemon is needed: the declarative file is read and checked as `apply` does it, and the view is made
-//! of the nodes that somebody names or of a status that was kept. What is supposed is applied to either.
-//! What comes out is the planner's input and nothing else, so that a command only plans and prints; it is
-//! the same planner that the daemon has.
+//! Without `--file`, the input comes from a node: either the current state or the state at an earlier plan. With
+//! `--file`, no daemon is needed. The cluster configuration is parsed and validated as in `apply`, and the view is
+//! built from a list of nodes or a saved status. Hypotheses (`--if`) apply in both cases. The result is plain
+//! planner input, so a command only has to plan and print, with the same planner that the daemon uses.
 
 mod file;
 mod given;

@@ -1,25 +1,24 @@
-//! Colours that layout does not see.
+//! Colours that do not affect layout.
 //!
-//! A table must know how wide a text is, and a colour has no width. So texts carry marks instead
-//! of colours while they are laid out: characters of no width (variation selectors that no font
-//! uses) that [`paint`] turns into colours, or into nothing, when everything is in its place.
-//! Texts from elsewhere pass through [`clean`] first, which takes away marks and everything else
-//! that a terminal would obey.
+//! Tables need the display width of their text, and escape sequences would distort it. During layout, text
+//! therefore carries zero-width markers (unused variation selectors). [`paint`] then converts the markers to colours
+//! or removes them. Untrusted text first passes through [`sanitize`], which escapes the markers and all characters
+//! that a terminal would interpret.
 
 use anstyle::{AnsiColor, Style};
 
-/// What a text says about itself. Every one is readable without its colour: the word is there.
+/// The emphasis of a piece of text. The words must convey the meaning without colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// As it should be.
+    /// A healthy state.
     Good,
-    /// Needs a person.
+    /// A state that needs an administrator.
     Bad,
-    /// On its way, or worth a look.
+    /// A transitional state or a warning.
     Doubt,
-    /// A heading, or what to look at first.
+    /// A heading or an important item.
     Strong,
-    /// Of less interest.
+    /// A less important item.
     Faint,
 }
 
@@ -32,13 +31,13 @@ const TONES: [(Tone, char, Style); 5] = [
     (Tone::Faint, '\u{E0105}', Style::new().dimmed()),
 ];
 
-/// Gives `text` a tone.
+/// Wraps `text` in the markers for `tone`.
 pub(crate) fn tone(text: &str, tone: Tone) -> String {
     let mark = TONES.iter().find(|(known, ..)| *known == tone).map_or(END, |(_, mark, _)| *mark);
     format!("{mark}{text}{END}")
 }
 
-/// Turns the marks into colours, or takes them away.
+/// Converts the markers to ANSI colours, or removes them if `colour` is false.
 pub(crate) fn paint(text: &str, colour: bool) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -52,8 +51,8 @@ pub(crate) fn paint(text: &str, colour: bool) -> String {
     out
 }
 
-/// A text from elsewhere as one line that a terminal only shows: line ends become spaces, control
-/// characters, direction changes and marks become visible escapes.
+/// Makes untrusted text safe to print as one line. Newlines and tabs become spaces. Control characters,
+/// bidirectional controls and tone markers become visible escapes.
 pub(crate) fn clean(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {

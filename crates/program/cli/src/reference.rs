@@ -1,4 +1,4 @@
-//! `docs/command-line.md`, generated from the commands and the settings, and held against them.
+//! Generates `docs/command-line.md` from the command definitions and settings, and checks that it is current.
 
 use crate::args::Cli;
 use crate::exit::Exit;
@@ -35,7 +35,7 @@ fn every_command_in_the_manual_is_understood() {
         .filter_map(|line| line.trim().split(['#', '>', '<', '|', ';', '\\']).next());
     let commands: Vec<_> = commands.filter(|line| line.starts_with("steadfast ")).collect();
     let is_refused = |line: &&&str| {
-        // Spaces between quotes do not end a word.
+        // Spaces inside quotes do not separate arguments.
         let parts = line.split(if line.contains('\'') { '\'' } else { '"' }).enumerate();
         let line: String = parts.map(|(index, part)| part.replace(' ', [" ", "_"][index % 2])).collect();
         Cli::command().try_get_matches_from(line.split_whitespace()).is_err_and(|error| error.use_stderr())
@@ -64,22 +64,26 @@ fn reference() -> String {
 const INTRODUCTION: &str = "\
 # The command line
 
-Generated from the program (`UPDATE_GOLDEN=1 cargo test -p cli` writes it anew); do not edit.
+This page is generated from the program; do not edit it. To regenerate it, run
+`UPDATE_GOLDEN=1 cargo test -p cli`.
 
-Data goes to standard output, everything else to standard error. `--json` prints exactly what the
-HTTP API answers: one document, indented; where answers follow one another (`events --follow`,
-`status --watch`), one document a line. A command that fails says what failed, why, and the next
-command. Nothing is ever asked, with or without a terminal.
+Commands print data to standard output and all other messages to standard error. `--json` prints the
+response of the HTTP API as one indented document. Streaming commands (`events --follow`,
+`status --watch`) print one document per line. An error message states what failed, why, and which
+command to run next.
 
-A secret on the command line can be seen in the list of processes: let `join` read its token from
-standard input (`--token -`), and keep API tokens in files (`--api-token-file`).
+No command asks for confirmation. Only two commands prompt for input, and only on a terminal: `demo`
+shows a menu if no scenario is given, and `join --token -` prompts for the token.
+
+Secrets on the command line are visible in the process list. Pass the join token on standard input
+(`join --token -`), and keep API tokens in files (`--api-token-file`).
 ";
 
 const SETTINGS: &str = "
-## Options for every command, and environment variables
+## Global options and environment variables
 
-An option beats its variable, a variable beats the default. The local socket is asked unless a
-server is named; `--socket` and `--config` beat `STEADFAST_SERVER`.
+An option overrides its environment variable, which overrides the default. Commands connect to the
+local socket unless a server is specified. `--socket` and `--config` override `STEADFAST_SERVER`.
 
 | Option | Variable | Default | Meaning |
 |---|---|---|---|
@@ -121,6 +125,8 @@ fn one(command: &Command, path: &str, out: &mut String) {
         };
         let required = if arg.is_required_set() { "" } else { ", optional" };
         let short = arg.get_short().map_or_else(String::new, |short| format!("-{short}, "));
+        // An unescaped `|`, as in `<on|off>`, would end the table cell.
+        let arg = arg.to_string().replace('|', "\\|");
         let _ = writeln!(out, "| `{short}{arg}`{required} | {}{possible} |", meaning.replace('\n', " "));
     }
 }

@@ -1,6 +1,6 @@
-//! Answers as text for people: pure functions from an answer and a width to lines.
+//! Renders API responses as text. Each function is pure and maps a response and a width to lines.
 //!
-//! Every text from a node passes through [`crate::paint::clean`] on its way.
+//! All text from a node passes through [`crate::paint::sanitize`].
 
 pub(crate) mod apply;
 pub(crate) mod baseline;
@@ -21,26 +21,26 @@ pub(crate) mod types;
 
 use crate::paint::{Tone, clean, paint, tone};
 
-/// A state in its tone: the words of nodes, networks, groups and resources.
+/// Colours the state of a node, network, group or resource.
 fn state(word: &str) -> String {
-    let how = match word {
+    let emphasis = match word {
         "up" | "online" => Tone::Good,
         "down" | "failed" | "isolated" => Tone::Bad,
         "offline" => return clean(word),
         _ => Tone::Doubt,
     };
-    tone(&clean(word), how)
+    tone(&clean(word), emphasis)
 }
 
-/// An enum of the API by its name in JSON.
+/// Returns the JSON name of an API enum value.
 pub(crate) use api::word;
 
-/// `12 s ago`, or `now` within a second: heartbeats come several times in one.
+/// Formats an age as `12 s ago`, or as `now` below one second, because several heartbeats arrive per second.
 fn ago(ms: u64) -> String {
     if ms < 1000 { "now".to_owned() } else { format!("{} ago", lapse(ms)) }
 }
 
-/// `0.4 s`, `12 s`, `3 min`, `2 h`, `5 d`: as exact as anybody needs.
+/// Formats a duration compactly, rounding down: `0.4 s`, `12 s`, `3 min`, `2 h`, `5 d`.
 fn lapse(ms: u64) -> String {
     match ms / 1000 {
         0..10 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
@@ -51,8 +51,7 @@ fn lapse(ms: u64) -> String {
     }
 }
 
-/// Lines of `label  value`, the labels in one column, the values wrapped beside them. Values may
-/// carry tones.
+/// Renders `label  value` lines with aligned labels and wrapped values. Values may contain tone markers.
 fn facts(facts: &[(&str, String)], width: Option<u16>) -> String {
     let widest = facts.iter().map(|(label, _)| label.len()).max().unwrap_or(0) + 2;
     let line = |(label, value): &(&str, String)| {
@@ -62,30 +61,30 @@ fn facts(facts: &[(&str, String)], width: Option<u16>) -> String {
     facts.iter().map(line).collect()
 }
 
-/// Breaks `text` between words, so that it stands in the columns from `indent` to `width`.
+/// Word-wraps `text` to the columns from `indent` to `width`. The caller indents the first line.
 pub(crate) fn wrap(text: &str, width: Option<u16>, indent: usize) -> String {
     let Some(width) = width else { return text.to_owned() };
     let columns = |text: &str| paint(text, false).chars().count();
     let mut out = String::new();
-    let mut at = indent;
+    let mut column = indent;
     for word in text.split(' ') {
         let wide = columns(word);
         if out.is_empty() {
-            at += wide;
-        } else if at + 1 + wide > usize::from(width) {
+            column += wide;
+        } else if column + 1 + wide > usize::from(width) {
             out.push('\n');
             out.push_str(&" ".repeat(indent));
-            at = indent + wide;
+            column = indent + wide;
         } else {
             out.push(' ');
-            at += 1 + wide;
+            column += 1 + wide;
         }
         out.push_str(word);
     }
     out
 }
 
-/// Or a dash.
+/// Returns the sanitized value, or `-` if there is none.
 fn or_dash(value: Option<&str>) -> String {
     value.map_or_else(|| "-".to_owned(), clean)
 }

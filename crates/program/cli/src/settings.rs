@@ -1,9 +1,8 @@
-//! Every option that is good for all commands, every environment variable, every default.
+//! All global options, environment variables and defaults.
 //!
-//! `docs/command-line.md` is generated from this table and from the commands themselves
-//! (`reference`). An option beats its variable, a variable beats the default. The local socket
-//! is used unless a server is named; what is named on the command line beats what a variable
-//! names, so `--socket` works also where `STEADFAST_SERVER` is set.
+//! `docs/command-line.md` is generated from this table and the command definitions (`reference`). An option
+//! overrides its variable, which overrides the default. The local socket is used unless a server is specified.
+//! The command line takes precedence over the environment, so `--socket` works even if `STEADFAST_SERVER` is set.
 
 use model::Endpoint;
 use std::ffi::OsString;
@@ -12,98 +11,100 @@ use std::path::PathBuf;
 
 /// One setting.
 pub(crate) struct Setting {
-    /// Its option; empty if it has only a variable.
+    /// The option; empty if the setting has only a variable.
     pub(crate) option: &'static str,
-    /// Its environment variable; empty if it has only an option.
+    /// The environment variable; empty if the setting has only an option.
     pub(crate) variable: &'static str,
-    /// What holds when neither is given.
+    /// The value that applies if neither is given.
     pub(crate) default: &'static str,
-    /// What it is.
+    /// The description for the help and the reference.
     pub(crate) meaning: &'static str,
 }
 
-/// See [`Setting::meaning`].
+/// The path of the node configuration.
 pub(crate) const CONFIG: Setting = Setting {
     option: "--config FILE",
     variable: "STEADFAST_CONFIG",
     default: "/etc/steadfast/steadfast.toml",
-    meaning: "The node's own file. A daemon reads all of it, the other commands only its `socket`, and `guard` its `data_dir`",
+    meaning: "Node configuration file. The daemon reads all of it; other commands read only `socket`, and `guard` \
+              reads `data_dir`",
 };
-/// See [`Setting::meaning`].
+/// The path of the local socket.
 pub(crate) const SOCKET: Setting = Setting {
     option: "--socket PATH",
     variable: "",
-    default: "`socket` in the node's file, else /run/steadfast/steadfast.sock",
-    meaning: "The local daemon's socket",
+    default: "`socket` in the node configuration, or else /run/steadfast/steadfast.sock",
+    meaning: "Unix socket of the local daemon",
 };
-/// See [`Setting::meaning`].
+/// The remote nodes to connect to.
 pub(crate) const SERVER: Setting = Setting {
     option: "--server ADDRESS",
     variable: "STEADFAST_SERVER",
     default: "none: the local socket is used",
-    meaning: "Ask the node at this address instead, over TLS. Repeat it (in the variable: separate with commas) to try several in order; without a port, 7400 is meant",
+    meaning: "Connect to the node at this address over TLS (default port 7400). To try several nodes in order, \
+              repeat the option or separate the addresses in the variable with commas",
 };
-/// See [`Setting::meaning`].
+/// The cluster CA certificate.
 pub(crate) const CA: Setting = Setting {
     option: "--ca FILE",
     variable: "STEADFAST_CA",
-    default: "none: needed with a server",
-    meaning: "The cluster's authority in PEM, by which its nodes are known",
+    default: "none; required with --server",
+    meaning: "Cluster CA certificate in PEM format, used to verify the server",
 };
-/// See [`Setting::meaning`].
+/// The file that contains the API token.
 pub(crate) const API_TOKEN_FILE: Setting = Setting {
     option: "--api-token-file FILE",
     variable: "STEADFAST_API_TOKEN_FILE",
     default: "none",
-    meaning: "A file with the token of a credential, to prove who asks a server",
+    meaning: "File containing the API token used to authenticate to the server",
 };
-/// See [`Setting::meaning`].
+/// The client certificate.
 pub(crate) const CLIENT_CERT: Setting = Setting {
     option: "--client-cert FILE",
     variable: "STEADFAST_CLIENT_CERT",
     default: "none",
-    meaning: "The certificate of a credential in PEM, to prove who asks a server",
+    meaning: "Client certificate in PEM format, used to authenticate to the server",
 };
-/// See [`Setting::meaning`].
+/// The private key of the client certificate.
 pub(crate) const CLIENT_KEY: Setting = Setting {
     option: "--client-key FILE",
     variable: "STEADFAST_CLIENT_KEY",
     default: "none",
-    meaning: "The private key of the client certificate in PEM",
+    meaning: "Private key of the client certificate in PEM format",
 };
-/// See [`Setting::meaning`].
+/// The revision on which a change is conditional.
 #[cfg(test)]
 pub(crate) const IF_REVISION: Setting = Setting {
     option: "--if-revision REVISION",
     variable: "",
     default: "none",
-    meaning: "Make a change only if nobody asked for another one since this revision",
+    meaning: "Apply the change only if no other change has been requested since this revision",
 };
-/// See [`Setting::meaning`].
+/// The use of colour.
 pub(crate) const COLOR: Setting = Setting {
     option: "--color WHEN",
     variable: "NO_COLOR",
-    default: "auto: colours on a terminal",
-    meaning: "Colours: auto, always or never. If the variable is set to anything, auto means never",
+    default: "auto: colour on a terminal",
+    meaning: "When to use colour: auto, always or never. If NO_COLOR is set, auto means never",
 };
-/// See [`Setting::meaning`].
+/// The output width.
 pub(crate) const COLUMNS: Setting = Setting {
     option: "",
     variable: "COLUMNS",
-    default: "the terminal's width; without a terminal, lines are as long as they are",
-    meaning: "How wide tables may be",
+    default: "the terminal width; without a terminal, lines are not wrapped",
+    meaning: "Maximum width of tables",
 };
 
-/// See [`Setting::meaning`]. Read by the daemon.
+/// The log filter. Only the daemon reads it.
 #[cfg(test)]
 pub(crate) const LOG: Setting = Setting {
     option: "",
     variable: "STEADFAST_LOG",
     default: "info,openraft=off",
-    meaning: "What `run` writes to standard error, beside the events: levels, by part of the program",
+    meaning: "Log levels, per module, of the diagnostics that `run` writes to standard error in addition to events",
 };
 
-/// All of them, in the order of the reference.
+/// All settings, in the order of the reference.
 #[cfg(test)]
 pub(crate) const ALL: [&Setting; 11] = [
     &CONFIG,
@@ -119,26 +120,26 @@ pub(crate) const ALL: [&Setting; 11] = [
     &LOG,
 ];
 
-/// The local socket where no file names another.
+/// The default path of the local socket.
 pub(crate) const SOCKET_DEFAULT: &str = "/run/steadfast/steadfast.sock";
 
-/// The daemon's files where no file names another place.
+/// The default data directory of the daemon.
 pub(crate) const DATA_DIR_DEFAULT: &str = "/var/lib/steadfast";
 
-/// The port of an address that names none: the one in the example configuration.
+/// The default port, which matches the example configuration.
 const PORT_DEFAULT: u16 = 7400;
 
-/// How an environment variable is looked up; a set but empty one counts as not set.
+/// Looks up an environment variable. An empty value counts as unset.
 pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
-/// The environment of the process.
+/// Looks up a variable in the environment of this process.
 pub(crate) fn from_process(variable: &str) -> Option<OsString> {
     std::env::var_os(variable).filter(|value| !value.is_empty())
 }
 
-/// Options that are good for every command.
+/// The options that every command accepts.
 #[derive(Debug, Default, clap::Args)]
-#[command(next_help_heading = "Options for every command")]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
     #[arg(long, global = true, value_name = "FILE", help = CONFIG.meaning, long_help = long(&CONFIG))]
     pub(crate) config: Option<PathBuf>,
@@ -158,7 +159,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto", hide_possible_values = true,
           help = COLOR.meaning, long_help = long(&COLOR))]
     pub(crate) color: Color,
-    /// Make a change only if nobody asked for another one since this revision
+    /// Apply the change only if no other change has been requested since this revision
     #[arg(long, global = true, value_name = "REVISION")]
     pub(crate) if_revision: Option<u64>,
 }
@@ -166,7 +167,7 @@ pub(crate) struct Global {
 fn long(setting: &Setting) -> String {
     let variable = match setting.variable {
         "" => String::new(),
-        variable => format!("; variable {variable}"),
+        variable => format!("; environment variable: {variable}"),
     };
     format!("{} [default: {}{variable}]", setting.meaning, setting.default)
 }
@@ -174,7 +175,7 @@ fn long(setting: &Setting) -> String {
 /// When to use colours.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Color {
-    /// On a terminal.
+    /// Only on a terminal.
     #[default]
     Auto,
     /// Always.
@@ -184,7 +185,7 @@ pub(crate) enum Color {
 }
 
 impl Color {
-    /// Whether to use colours on a stream.
+    /// Returns whether to colour a stream. `terminal` is whether the stream is a terminal.
     pub(crate) fn wanted(self, terminal: bool, environment: Environment<'_>) -> bool {
         match self {
             Self::Always => true,
@@ -197,15 +198,15 @@ impl Color {
     }
 }
 
-/// How wide tables may be, if somebody says so.
+/// Returns the output width from `COLUMNS`, if it is set and valid.
 pub(crate) fn columns(environment: Environment<'_>) -> Option<u16> {
     environment(COLUMNS.variable)?.to_str()?.parse().ok()
 }
 
-/// An address whose port may be left out.
+/// Parses an IP address with an optional port.
 pub(crate) fn address(text: &str) -> Result<Endpoint, String> {
-    let alone = text.trim_start_matches('[').trim_end_matches(']');
-    let with_port = match alone.parse::<IpAddr>() {
+    let host = text.trim_start_matches('[').trim_end_matches(']');
+    let with_port = match host.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) => format!("{ip}:{PORT_DEFAULT}"),
         Ok(IpAddr::V6(ip)) => format!("[{ip}]:{PORT_DEFAULT}"),
         Err(_) => text.to_owned(),
@@ -219,14 +220,14 @@ mod tests {
 
     #[test]
     fn a_port_may_be_left_out_and_a_name_is_refused_with_an_example() {
-        for (given, meant) in [
+        for (given, expected) in [
             ("10.0.0.1", "10.0.0.1:7400"),
             ("10.0.0.1:1", "10.0.0.1:1"),
             ("fd00::1", "[fd00::1]:7400"),
             ("[fd00::1]", "[fd00::1]:7400"),
             ("[fd00::1]:1", "[fd00::1]:1"),
         ] {
-            assert_eq!(address(given).unwrap().to_string(), meant);
+            assert_eq!(address(given).unwrap().to_string(), expected);
         }
         assert!(address("n1").unwrap_err().contains("such as 10.0.0.1:7400"));
     }
@@ -234,13 +235,13 @@ mod tests {
     #[test]
     fn colours_follow_the_terminal_unless_somebody_objects() {
         let none = |_: &str| None;
-        let objection = |variable: &str| (variable == "NO_COLOR").then(|| "1".into());
+        let no_color = |variable: &str| (variable == "NO_COLOR").then(|| "1".into());
         let dumb = |variable: &str| (variable == "TERM").then(|| "dumb".into());
         assert!(Color::Auto.wanted(true, &none));
         assert!(!Color::Auto.wanted(false, &none));
-        assert!(!Color::Auto.wanted(true, &objection));
+        assert!(!Color::Auto.wanted(true, &no_color));
         assert!(!Color::Auto.wanted(true, &dumb));
-        assert!(Color::Always.wanted(false, &objection));
+        assert!(Color::Always.wanted(false, &no_color));
         assert!(!Color::Never.wanted(true, &none));
     }
 }

@@ -1,14 +1,14 @@
-//! Tables without lines: columns that two spaces separate, so that `cut`, `awk` and eyes work.
+//! Borderless tables with two spaces between columns, readable by people and by `cut` and `awk`.
 
 use crate::paint::{Tone, tone};
 use comfy_table::presets::NOTHING;
 use comfy_table::{ColumnConstraint, ContentArrangement, Table};
 
-/// A column up to this many characters is never broken; longer ones, and the last, share what is
-/// left. A name, a state and a time fit; addresses, reasons and texts wrap.
+/// Columns up to this width never wrap. Wider columns and the last column share the remaining space. Names, states
+/// and timestamps fit; addresses, reasons and messages wrap.
 const NARROW_CHARS: u16 = 24;
 
-/// A table of at most `width` columns; without a width (no terminal) nothing is wrapped.
+/// Renders a table at most `width` characters wide. Without a width (no terminal), nothing is wrapped.
 pub(crate) fn table(header: &[&str], rows: Vec<Vec<String>>, width: Option<u16>) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);
@@ -20,9 +20,9 @@ pub(crate) fn table(header: &[&str], rows: Vec<Vec<String>>, width: Option<u16>)
     table.add_rows(rows);
     let widths = table.column_max_content_widths();
     let last = widths.len().saturating_sub(1);
-    for (at, column) in table.column_iter_mut().enumerate() {
-        column.set_padding((0, if at == last { 0 } else { 2 }));
-        if widths[at] <= NARROW_CHARS && at != last {
+    for (index, column) in table.column_iter_mut().enumerate() {
+        column.set_padding((0, if index == last { 0 } else { 2 }));
+        if widths[index] <= NARROW_CHARS && index != last {
             column.set_constraint(ColumnConstraint::ContentWidth);
         }
     }

@@ -1,4 +1,4 @@
-//! `steadfast apply`: make the cluster what a file says.
+//! `steadfast apply`: applies a cluster configuration.
 
 use super::Format;
 use crate::context::Context;
@@ -11,17 +11,17 @@ use api::client::ClientError;
 use api::{ApplyAnswer, ApplyRequest};
 use std::path::PathBuf;
 
-/// Make the cluster what a declarative file says
+/// Apply a cluster configuration file
 ///
-/// The whole file or nothing: it is checked against the cluster as it is, changed in one step,
-/// and the command returns when that is committed. What the file omits is removed; the printed
-/// difference says so. Nothing is asked.
+/// The file is validated against the current cluster and applied atomically. The command returns when the change
+/// is committed. Anything that the file omits is removed from the cluster, as the printed diff shows. The command
+/// does not ask for confirmation.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The file; `-` reads standard input
+    /// Cluster configuration file, or `-` for standard input
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
-    /// Say what would change, and change nothing; exit code 3 if something would
+    /// Show the changes without applying them; exit with code 3 if there are any
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -31,39 +31,39 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let (text, name) = files::read_declaration(&args.file)?;
     let request = ApplyRequest { text, dry_run: args.dry_run, if_revision: context.if_revision() };
-    let answer = match context.client()?.if_revision(None).apply(&request).await {
-        Ok(answer) => answer,
+    let response = match context.client()?.if_revision(None).apply(&request).await {
+        Ok(response) => response,
         Err(error) => return Err(refused(error, &name)),
     };
     let out = &mut *context.out;
-    out.say_block(&warnings(&name, &answer.warnings));
+    out.say_block(&warnings(&name, &response.warnings));
     if args.format.json {
-        out.json(&answer)?;
+        out.json(&response)?;
     } else {
-        out.data(&diff(&answer.diff))?;
-        out.data(&interruptions(&answer.interrupts))?;
-        if answer.changed {
+        out.data(&diff(&response.diff))?;
+        out.data(&interruptions(&response.interrupts))?;
+        if response.changed {
             let width = out.width();
-            let groups = answer.protection.iter().map(|(name, protection)| (name.as_str(), protection));
+            let groups = response.protection.iter().map(|(name, protection)| (name.as_str(), protection));
             let forecast = protection::summary(groups, width);
             if !forecast.is_empty() {
                 out.say_block(&format!("Forecast, once the groups have started:\n{forecast}"));
             }
         }
-        out.say_block(&summary(&args, &answer));
+        out.say_block(&summary(&args, &response));
     }
-    Ok(if args.dry_run && answer.changed { Exit::WouldChange } else { Exit::Done })
+    Ok(if args.dry_run && response.changed { Exit::WouldChange } else { Exit::Done })
 }
 
-/// A refusal that names places is told by them; its own sentence would say the same again.
+/// Converts a client error. Diagnostics replace the server's message, which would only repeat them.
 fn refused(error: ClientError, name: &str) -> Failure {
     match error {
         ClientError::Problem(problem) if !problem.diagnostics.is_empty() => {
-            let mistakes = match problem.diagnostics.len() {
-                1 => "1 mistake".to_owned(),
-                several => format!("{several} mistakes"),
+            let errors = match problem.diagnostics.len() {
+                1 => "1 error".to_owned(),
+                several => format!("{several} errors"),
             };
-            let failure = Failure::new(format!("{name} has {mistakes}; nothing was changed"));
+            let failure = Failure::new(format!("{name} has {errors}; nothing was changed"));
             let failure = failure.places(places(name, &problem.diagnostics));
             problem.next.into_iter().fold(failure, Failure::next)
         }
@@ -71,15 +71,15 @@ fn refused(error: ClientError, name: &str) -> Failure {
     }
 }
 
-fn summary(args: &Args, answer: &ApplyAnswer) -> String {
-    let revision = answer.revision;
-    match (answer.changed, args.dry_run) {
+fn summary(args: &Args, response: &ApplyAnswer) -> String {
+    let revision = response.revision;
+    match (response.changed, args.dry_run) {
         (true, true) => format!("nothing was changed: the cluster is at revision {revision}\n"),
         (true, false) => format!("applied: the cluster is at revision {revision}\n"),
-        // Then the difference says it.
-        (false, _) if !answer.diff.is_empty() => String::new(),
+        // The printed diff is sufficient in this case.
+        (false, _) if !response.diff.is_empty() => String::new(),
         (false, _) => {
-            format!("nothing to change: the cluster is what the file says, at revision {revision}\n")
+            format!("nothing to change: the cluster matches the file at revision {revision}\n")
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `steadfast attribute`: attributes of the cluster and of nodes, for rules and agents.
+//! `steadfast attribute`: cluster and node attributes, which rules and resource agents use.
 
 use super::Format;
 use crate::context::Context;
@@ -8,16 +8,16 @@ use crate::paint::clean;
 use crate::table::table;
 use api::Attribute;
 
-/// What to do with attributes.
+/// The `attribute` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// List the attributes that commands and agents have stored
+    /// List the attributes set by commands and resource agents
     List(Format),
-    /// Set an attribute; rules see one of the cluster on every node
+    /// Set an attribute; rules see a cluster attribute on every node
     Set {
         #[command(flatten)]
         target: Target,
-        /// Its value
+        /// Attribute value
         #[arg(allow_negative_numbers = true)]
         value: String,
     },
@@ -27,9 +27,9 @@ pub(crate) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Target {
-    /// Its name
+    /// Attribute name
     name: String,
-    /// Of this node [default: of the whole cluster]
+    /// Node that the attribute belongs to [default: the whole cluster]
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
 }
@@ -47,8 +47,8 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
 
 async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let (all, width) = (context.client()?.attributes().await?, context.out.width());
-    let row = |it: &Attribute| {
-        [&it.name, it.node.as_deref().unwrap_or("all"), it.value.as_deref().unwrap_or("")].map(clean).to_vec()
+    let row = |attr: &Attribute| {
+        [&attr.name, attr.node.as_deref().unwrap_or("all"), attr.value.as_deref().unwrap_or("")].map(clean).to_vec()
     };
     match format.json {
         true => context.out.json(&all)?,

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::render::baseline;
 use api::{BaselineDiffQuery, BaselineQuery};
 
-/// What to do with baselines.
+/// The `baseline` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     Capture(make::Capture),
@@ -21,30 +21,30 @@ pub(crate) enum Command {
     Waive(make::Waive),
     /// Show a baseline
     Show {
-        /// Its number [default: the present one]
+        /// Baseline number [default: the current baseline]
         #[arg(value_name = "NUMBER")]
         generation: Option<u64>,
-        /// Print the text that was signed, and the signatures, as `raise --file` takes them
+        /// Print the signed text and its signatures in the format that `raise --file` accepts
         #[arg(long, conflicts_with = "json")]
         signed: bool,
         #[command(flatten)]
         format: Format,
     },
-    /// Say what differs between two baselines
+    /// Show the differences between two baselines
     Diff {
-        /// The one [default: the one before the other]
+        /// Baseline number to compare from [default: the baseline before TO]
         #[arg(value_name = "FROM")]
         from: Option<u64>,
-        /// The other [default: the present one]
+        /// Baseline number to compare to [default: the current baseline]
         #[arg(value_name = "TO")]
         to: Option<u64>,
         #[command(flatten)]
         format: Format,
     },
-    /// List the baselines that are kept
+    /// List the retained baselines
     History(Format),
     Sign(make::Sign),
-    /// Enrol, list and remove those who may sign baselines
+    /// Manage baseline signers and their keys
     #[command(subcommand)]
     Signer(keys::Command),
 }
@@ -59,21 +59,21 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Sign(args) => return make::sign(&args, context),
         Command::Signer(command) => return keys::run(command, context).await,
         Command::Show { generation, signed, format } => {
-            let shown = context.client()?.baseline(&BaselineQuery { generation }).await?;
+            let details = context.client()?.baseline(&BaselineQuery { generation }).await?;
             if signed {
-                context.out.json(&shown.signed)?;
+                context.out.json(&details.signed)?;
             } else if format.json {
-                context.out.json(&shown)?;
+                context.out.json(&details)?;
             } else {
-                context.out.data(&baseline::show(&shown, width))?;
+                context.out.data(&baseline::show(&details, width))?;
             }
         }
         Command::Diff { from, to, format } => {
-            let found = context.client()?.baseline_diff(&BaselineDiffQuery { from, to }).await?;
+            let diff = context.client()?.baseline_diff(&BaselineDiffQuery { from, to }).await?;
             if format.json {
-                context.out.json(&found)?;
+                context.out.json(&diff)?;
             } else {
-                context.out.data(&baseline::diff(&found, width))?;
+                context.out.data(&baseline::diff(&diff, width))?;
             }
         }
         Command::History(format) => {

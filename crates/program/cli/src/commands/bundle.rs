@@ -1,6 +1,6 @@
-//! `steadfast bundle`: new files and packages for all nodes, in one signed file.
+//! `steadfast bundle`: signed archives of files and packages for all nodes.
 //!
-//! What is made and looked at here needs no node but for the cluster's id and its signers, and both can be given.
+//! Building and verifying a bundle need a node only for the cluster ID and the signers. Options can supply both.
 
 mod build;
 pub(crate) mod install;
@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::Failure;
 
-/// What to do with bundles.
+/// The `bundle` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     Build(build::Args),

@@ -1,4 +1,4 @@
-//! `steadfast check`: which single failure would leave a group down.
+//! `steadfast check`: finds the single failures that would leave a group down.
 
 use super::Format;
 use crate::context::Context;
@@ -8,22 +8,21 @@ use crate::offline::{Given, Question};
 use crate::render::check::check;
 use planner::resilience::{CheckResult, check_failures};
 
-/// Say which single failure would leave a group down
+/// Find the single failures that would leave a group down
 ///
-/// Lets every node, every resource, every resource type on every node, and every network fail, one after the
-/// other, and says which groups would be down then, and why; and which would be out of reach over a network
-/// that failed. Exit code 3 if any would be, or is
-/// down already; 0 if every failure is survived. The loss of each failure domain is reported too, and changes the
-/// exit code only with --domains.
+/// Simulates the failure of each node, each resource, each resource type on each node, and each network. Reports
+/// the groups that would be down, with the reason, and the groups that a network failure would make unreachable.
+/// The exit code is 3 if any group would be affected or is already down, and 0 if the cluster survives every
+/// failure. The loss of each failure domain is also reported, but affects the exit code only with --domains.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) given: Given,
-    /// Also let every two of them happen together, up to 150,000 pairs, those with whole nodes and networks
-    /// first; told is what neither of the two does alone
+    /// Also simulate pairs of failures (up to 150,000, node and network failures first), and report the outages
+    /// that neither failure causes alone
     #[arg(long)]
     pairs: bool,
-    /// Also exit with 3 if the loss of a whole failure domain would leave a group down
+    /// Also exit with code 3 if the loss of a failure domain would leave a group down
     #[arg(long)]
     domains: bool,
     #[command(flatten)]
@@ -31,30 +30,30 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let question = Question::ask(&args.given, context).await?.settled();
-    context.out.say_block(&question.remarks);
-    let talks = context.out.talks_to_terminal();
-    let found = find(&question, args.pairs, &mut |tried, of| {
-        if talks {
-            context.out.progress(&format!("{tried} of {of} pairs tried"));
+    let scenario = Question::ask(&args.given, context).await?.settled();
+    context.out.say_block(&scenario.remarks);
+    let show_progress = context.out.talks_to_terminal();
+    let result = find(&scenario, args.pairs, &mut |tried, total| {
+        if show_progress {
+            context.out.progress(&format!("{tried} of {total} pairs checked"));
         }
     });
-    if talks && args.pairs {
+    if show_progress && args.pairs {
         context.out.progress("");
     }
     if args.format.json {
-        context.out.json(&found)?;
+        context.out.json(&result)?;
     } else {
         let width = context.out.width();
-        context.out.data(&check(&question, &found, width))?;
+        context.out.data(&check(&scenario, &result, width))?;
     }
-    let survives = found.losses.is_empty()
-        && found.down_already.is_empty()
-        && (!args.domains || found.domain_losses.is_empty());
+    let survives = result.losses.is_empty()
+        && result.down_already.is_empty()
+        && (!args.domains || result.domain_losses.is_empty());
     Ok(if survives { Exit::Done } else { Exit::WouldChange })
 }
 
-/// Tries everything, and tells of the pairs how many of how many were tried.
-pub(crate) fn find(question: &Question, with_pairs: bool, tell: &mut dyn FnMut(usize, usize)) -> CheckResult {
-    check_failures(&question.spec, &question.view, with_pairs, tell)
+/// Simulates all failures. `on_progress` receives the number of pairs checked so far and the total.
+pub(crate) fn find(scenario: &Question, with_pairs: bool, on_progress: &mut dyn FnMut(usize, usize)) -> CheckResult {
+    check_failures(&scenario.spec, &scenario.view, with_pairs, on_progress)
 }

@@ -1,4 +1,4 @@
-//! `steadfast cluster`: what concerns all members at once.
+//! `steadfast cluster`: operations on all members.
 
 use super::Format;
 use crate::context::Context;
@@ -10,25 +10,26 @@ use api::{NodeProgram, ProblemKind, RestartRequest};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long the cluster may take to come to rest, and a node to stop its groups and come back.
+/// The time allowed for the cluster to settle, and again for a node to stop its groups and restart.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// Between two looks.
+/// The interval between status requests.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// What to do with the cluster.
+/// The `cluster` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Restart the nodes on which a new version is installed, one at a time, and finish the upgrade
+    /// Perform a rolling restart of the nodes that have a new version installed, and finish the upgrade
     ///
-    /// A node is restarted only while all others are up, have caught up, and are ready for its groups. Last, the protocol
-    /// is raised. Until then the nodes store and send only what the version before understands, and each can be taken
-    /// back. Afterwards a node with that version cannot take part. Repeating the command does no harm.
+    /// A node is restarted only while all other nodes are up, have caught up, and are ready to run its groups. The
+    /// last step raises the protocol version. Until then, nodes store and send only data that the previous version
+    /// understands, and each node can be downgraded. Afterwards, nodes with the previous version cannot participate
+    /// in the cluster. The command is safe to repeat.
     Upgrade {
-        /// Only restart the nodes, so that the version before can still be installed again
+        /// Restart the nodes but keep the protocol version, so that a downgrade remains possible
         #[arg(long, conflicts_with = "json")]
         keep_protocol: bool,
-        /// Also restart nodes with groups that no other node can take; these are down meanwhile
+        /// Also restart nodes whose groups cannot run elsewhere; these groups are down during the restart
         #[arg(long)]
         interrupt: bool,
         #[command(flatten)]
@@ -41,19 +42,21 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     let client = context.client()?;
     let programs = match client.node_programs().await {
         Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::NotFound => {
-            return Err(Failure::new("the daemon that was asked is a witness or of the first release, and cannot restart itself")
-                .next("on one node after the other: systemctl restart steadfast; then on a node: steadfast cluster upgrade"));
+            let what = "the connected daemon cannot restart itself: it is a witness or runs the first release";
+            let next = "run `systemctl restart steadfast` on one node at a time, then `steadfast cluster upgrade` \
+                        on any node";
+            return Err(Failure::new(what).next(next));
         }
-        answer => answer?,
+        response => response?,
     };
     for program in programs.iter().filter(|program| program.replaced) {
         restart(&client, &program.node, interrupt, context).await?;
         wait_for_return(&client, &program.node).await?;
-        context.out.say(&format!("{} runs the installed program", clean(&program.node)));
+        context.out.say(&format!("{} is running the installed version", clean(&program.node)));
     }
     name_silent_nodes(&client, &programs, context).await?;
     if keep_protocol {
-        context.out.say("the protocol stays as it is; to finish: steadfast cluster upgrade");
+        context.out.say("the protocol version is unchanged; to finish, run `steadfast cluster upgrade`");
         return Ok(Exit::Done);
     }
     let upgraded = client.upgrade().await?;
@@ -65,7 +68,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     Ok(Exit::Done)
 }
 
-/// Without this, "nothing to upgrade" would read as a statement about all nodes.
+/// Reports the nodes that were not checked. Otherwise "nothing to upgrade" would seem to cover all nodes.
 async fn name_silent_nodes(
     client: &Client,
     programs: &[NodeProgram],
@@ -76,31 +79,31 @@ async fn name_silent_nodes(
             let name = clean(&node.name);
             context
                 .out
-                .say(&format!("{name} was not checked: it does not answer, or runs the first release"));
+                .say(&format!("{name} was not checked: it is not responding or runs the first release"));
         }
     }
     Ok(())
 }
 
-/// Asks for the restart until the cluster is at rest.
+/// Requests the restart of `node`, retrying while the cluster has not settled.
 async fn restart(
     client: &Client,
     node: &str,
     interrupt: bool,
     context: &mut Context<'_>,
 ) -> Result<(), Failure> {
-    let (until, mut told) = (Instant::now() + PATIENCE, String::new());
+    let (deadline, mut last_message) = (Instant::now() + PATIENCE, String::new());
     loop {
         match client.restart_node(node, &RestartRequest { interrupt }).await {
             Err(ClientError::Problem(problem))
-                if problem.kind == ProblemKind::Unavailable && Instant::now() < until =>
+                if problem.kind == ProblemKind::Unavailable && Instant::now() < deadline =>
             {
-                if std::mem::replace(&mut told, problem.message.clone()) != problem.message {
-                    context.out.say(&format!("waiting: {}", clean(&told)));
+                if std::mem::replace(&mut last_message, problem.message.clone()) != problem.message {
+                    context.out.say(&format!("waiting: {}", clean(&last_message)));
                 }
             }
-            answer => {
-                context.out.say(&clean(&answer?.text));
+            response => {
+                context.out.say(&clean(&response?.text));
                 return Ok(());
             }
         }
@@ -108,20 +111,20 @@ async fn restart(
     }
 }
 
-/// The node that is asked may be the one that restarts, so errors are waited out.
+/// Waits for `node` to run the new version. Errors are retried, because the connected node may be the one restarting.
 async fn wait_for_return(client: &Client, node: &str) -> Result<(), Failure> {
-    let until = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + PATIENCE;
     while !client
         .node_programs()
         .await
-        .is_ok_and(|all| all.iter().any(|it| it.node == node && it.ready && !it.replaced))
+        .is_ok_and(|all| all.iter().any(|program| program.node == node && program.ready && !program.replaced))
     {
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             return Err(Failure::new(format!(
-                "{node} has not come back within 5 minutes; no other node is restarted"
+                "{node} did not return within 5 minutes; no further nodes will be restarted"
             ))
             .next(format!(
-                "on {node}: journalctl -u steadfast; the version before can be installed there again"
+                "run `journalctl -u steadfast` on {node}; the previous version can still be reinstalled there"
             )));
         }
         sleep(LOOK).await;

@@ -1,4 +1,4 @@
-//! `steadfast completion`: tab completion for a shell.
+//! `steadfast completion`: generates shell completion scripts.
 
 use crate::args::Cli;
 use crate::context::Context;
@@ -7,12 +7,12 @@ use crate::failure::Failure;
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-/// Print the tab completion of a shell
+/// Print a shell completion script
 ///
 /// For example: steadfast completion bash > /etc/bash_completion.d/steadfast
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The shell
+    /// Shell for which to generate the script
     #[arg(value_name = "SHELL")]
     shell: Shell,
 }

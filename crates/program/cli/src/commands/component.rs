@@ -9,33 +9,33 @@ use api::{Components, NodeComponents};
 use model::{AbsolutePath, NodeName};
 use std::collections::BTreeSet;
 
-/// What to do with components.
+/// The `component` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Read all components of all nodes anew, and say what stands on them
+    /// Rescan the components on all nodes and summarize what depends on them
     ///
-    /// A component is a file that a resource needs on a node: its agent or plug-in, the programs that it calls,
-    /// the libraries that these load. They are found by reading; nothing is run. The daemon looks after them all
-    /// the time; a scan is for whoever wants to be sure.
+    /// A component is a file that a resource needs on a node: its agent or plug-in, the programs that it calls, and
+    /// the libraries that those programs load. Components are discovered by static analysis; nothing is executed.
+    /// The daemon monitors them continuously, so a manual scan is needed only to confirm its results.
     Scan(Which),
-    /// List the components of a node, as the daemon knows them
+    /// List the components that the daemon has found on each node
     List(Which),
-    /// Show one component: what it is on each node, and who stands on it
+    /// Show the state of a component on each node and the resources that depend on it
     Show {
-        /// Its path
+        /// Absolute path of the component
         #[arg(value_name = "PATH")]
         path: AbsolutePath,
         #[command(flatten)]
         format: Format,
     },
-    /// Say in what nodes differ: from the baseline, or two of them from each other
+    /// Compare nodes with the baseline, or two nodes with each other
     ///
-    /// Exit code 3 if anything differs.
+    /// The exit code is 3 if there are differences.
     Diff {
-        /// This node; without it, all
+        /// Node to compare [default: all nodes]
         #[arg(value_name = "NODE")]
         one: Option<NodeName>,
-        /// From this one, instead of from the baseline
+        /// Compare with this node instead of the baseline
         #[arg(value_name = "OTHER")]
         other: Option<NodeName>,
         #[command(flatten)]
@@ -43,10 +43,10 @@ pub(crate) enum Command {
     },
 }
 
-/// Of which node.
+/// The node filter and the output format.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Which {
-    /// Only this node
+    /// Show only this node
     #[arg(long, value_name = "NODE")]
     node: Option<NodeName>,
     #[command(flatten)]
@@ -60,9 +60,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     let silent = found.silent.clone();
     let mut exit = Exit::Done;
     match command {
-        Command::Scan(which) | Command::List(which) => {
-            only(&mut found, which.node.as_ref(), &silent)?;
-            if which.format.json {
+        Command::Scan(filter) | Command::List(filter) => {
+            only(&mut found, filter.node.as_ref(), &silent)?;
+            if filter.format.json {
                 context.out.json(&found)?;
             } else if fresh {
                 context.out.data(&components::scan(&found, width))?;
@@ -72,9 +72,9 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         }
         Command::Show { path, format } => {
             let path = path.to_string();
-            let is_known = |node: &NodeComponents| node.components.iter().any(|it| it.path == path);
+            let is_known = |node: &NodeComponents| node.components.iter().any(|file| file.path == path);
             if !found.nodes.iter().any(is_known) {
-                let what = format!("nothing that runs in this cluster stands on {path}");
+                let what = format!("no resource in this cluster depends on {path}");
                 return Err(Failure::new(what).next("steadfast component list"));
             }
             if format.json {
@@ -91,16 +91,16 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         }
     }
     for silent in &silent {
-        context.out.say(&format!("{} does not answer: {}", silent.node, silent.reason));
+        context.out.say(&format!("{} did not respond: {}", silent.node, silent.reason));
     }
     Ok(exit)
 }
 
-/// Keeps one node alone.
+/// Removes all nodes except `node` from `found`, if a node is given.
 fn only(found: &mut Components, node: Option<&NodeName>, silent: &[api::Silent]) -> Result<(), Failure> {
     let Some(node) = node else { return Ok(()) };
     named(found, node, silent)?;
-    found.nodes.retain(|it| it.node == node.as_str());
+    found.nodes.retain(|entry| entry.node == node.as_str());
     Ok(())
 }
 
@@ -109,9 +109,9 @@ fn named<'f>(
     node: &NodeName,
     silent: &[api::Silent],
 ) -> Result<&'f NodeComponents, Failure> {
-    found.nodes.iter().find(|it| it.node == node.as_str()).ok_or_else(|| {
-        match silent.iter().find(|it| it.node == node.as_str()) {
-            Some(silent) => Failure::new(format!("{node} does not answer")).because(&silent.reason),
+    found.nodes.iter().find(|entry| entry.node == node.as_str()).ok_or_else(|| {
+        match silent.iter().find(|entry| entry.node == node.as_str()) {
+            Some(silent) => Failure::new(format!("{node} did not respond")).because(&silent.reason),
             None => Failure::new(format!("there is no node {node}")).next("steadfast node list"),
         }
     })
@@ -140,16 +140,16 @@ fn diff(
     if found.baseline.is_none() {
         let what = "there is no baseline to compare with";
         return Err(Failure::new(what)
-            .because("nothing was validated yet")
+            .because("no baseline has been captured yet")
             .next("steadfast baseline capture"));
     }
     if format.json {
-        let shown: Vec<_> = found.nodes.iter().map(|it| (it.node.clone(), it.findings.clone())).collect();
+        let shown: Vec<_> = found.nodes.iter().map(|entry| (entry.node.clone(), entry.findings.clone())).collect();
         context.out.json(&shown.into_iter().collect::<std::collections::BTreeMap<_, _>>())?;
     } else {
         context.out.data(&components::findings(found, width))?;
     }
     let differing: BTreeSet<&str> =
-        found.nodes.iter().filter(|it| it.differ > 0).map(|it| it.node.as_str()).collect();
+        found.nodes.iter().filter(|entry| entry.differ > 0).map(|entry| entry.node.as_str()).collect();
     Ok(!differing.is_empty())
 }

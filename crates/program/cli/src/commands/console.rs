@@ -1,19 +1,19 @@
-//! `steadfast console`: the way into the web console.
+//! `steadfast console`: prints a sign-in link for the web console.
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::Failure;
 
-/// Prints the link, and how to know the certificate again.
+/// Prints the link and the certificate fingerprint.
 pub(crate) async fn run(context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let made = context.client()?.console_link().await?;
-    context.out.data(&format!("{}\n", made.links.join("\n")))?;
-    context.out.say("good once, for two minutes; the certificate's SHA-256 fingerprint is");
-    context.out.say(&format!("  {}", in_pairs(&made.fingerprint)));
+    let link = context.client()?.console_link().await?;
+    context.out.data(&format!("{}\n", link.links.join("\n")))?;
+    context.out.say("the link is valid once, for two minutes; the certificate's SHA-256 fingerprint is");
+    context.out.say(&format!("  {}", in_pairs(&link.fingerprint)));
     Ok(Exit::Done)
 }
 
-/// As browsers show it: `AB:CD:…`.
+/// Formats a hex fingerprint as browsers display it: `AB:CD:…`.
 fn in_pairs(hex: &str) -> String {
     let pairs = hex.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_uppercase());
     pairs.collect::<Vec<_>>().join(":")

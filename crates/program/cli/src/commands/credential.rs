@@ -1,4 +1,4 @@
-//! `steadfast credential`: credentials for requests from elsewhere than a node's local socket.
+//! `steadfast credential`: credentials for requests that do not use a node's local socket.
 
 use super::{Format, duration};
 use crate::context::Context;
@@ -13,43 +13,43 @@ use model::CredentialName;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What to do with credentials.
+/// The `credential` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     Create(Create),
     /// List the credentials, without their secrets
     List(Format),
-    /// Take a credential back: whoever holds it is refused from then on
+    /// Revoke a credential, so that requests that use it are rejected
     Revoke {
-        /// Its name
+        /// Credential name
         #[arg(value_name = "NAME")]
         name: CredentialName,
     },
 }
 
-/// Make a credential: an API token, or a client certificate
+/// Create a credential: an API token or a client certificate
 ///
-/// A viewer reads everything but the declarative file and the credentials. An operator also moves, starts and stops
-/// groups, and drains and repairs nodes. An administrator may do everything. The secret is shown this once: a token on
-/// standard output, or with --out as files that their owner alone can read.
+/// A viewer can read everything except the cluster configuration and the credentials. An operator can also move,
+/// start and stop groups, and drain and repair nodes. An administrator has full access. The secret is shown only
+/// once: a token is printed on standard output, and --out writes files that only their owner can read.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Its name
+    /// Credential name
     #[arg(value_name = "NAME")]
     name: CredentialName,
-    /// The rights of its holder [default: administrator]
+    /// Role granted to the credential [default: administrator]
     #[arg(long, value_name = "ROLE", value_parser = ["viewer", "operator", "administrator"])]
     role: Option<String>,
-    /// An API token; this is the default
+    /// Create an API token (the default)
     #[arg(long, conflicts_with = "certificate")]
     token: bool,
-    /// A client certificate and its key instead; needs --out
+    /// Create a client certificate and its private key; requires --out
     #[arg(long, requires = "out")]
     certificate: bool,
-    /// Write into this folder: ca.pem, and NAME.token or NAME.crt and NAME.key
+    /// Write ca.pem, and either NAME.token or NAME.crt and NAME.key, to this directory
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// For how long it is good, such as 90d [default: until it is revoked]
+    /// Validity period, such as 90d [default: until revoked]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
 }
@@ -85,8 +85,8 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, Failure
     if args.role.as_ref().is_some_and(|role| role != "administrator") {
         require_roles(&client).await?;
     }
-    let made = client.credential_create(&CredentialRequest { role: args.role, name, form, ttl_s }).await?;
-    let contents = contents(&made, form)?;
+    let created = client.credential_create(&CredentialRequest { role: args.role, name, form, ttl_s }).await?;
+    let contents = contents(&created, form)?;
     let out = &mut *context.out;
     match files {
         Some(files) => {
@@ -96,22 +96,23 @@ async fn create(args: Create, context: &mut Context<'_>) -> Result<Exit, Failure
         }
         None => {
             out.data(&format!("{}\n", contents[1]))?;
-            out.say("this token is shown this once; a client needs the cluster's authority too (--ca):");
+            out.say("this token is shown only once; clients also need the cluster CA certificate (--ca):");
             out.say(contents[0].trim_end());
         }
     }
-    let expires = made.expires.map_or_else(|| "until it is revoked".to_owned(), |at| format!("until {at}"));
-    out.say(&format!("{} is good {expires}", args.name));
+    let expires = created.expires.map_or_else(|| "until it is revoked".to_owned(), |at| format!("until {at}"));
+    out.say(&format!("{} is valid {expires}", args.name));
     Ok(Exit::Done)
 }
 
-/// A node of the first release would ignore the role, and make an administrator. It knows no sessions either.
+/// Fails if the node runs the first release, which would ignore the role and create an administrator.
+/// That release is detected by its lack of the sessions endpoint.
 async fn require_roles(client: &Client) -> Result<(), Failure> {
     match client.sessions().await {
         Err(ClientError::Problem(problem)) if problem.kind == api::ProblemKind::NotFound => {
-            Err(Failure::new("the node runs a version without roles").next("steadfast cluster upgrade"))
+            Err(Failure::new("the node's version does not support roles").next("steadfast cluster upgrade"))
         }
-        answer => Ok(answer.map(drop)?),
+        response => Ok(response.map(drop)?),
     }
 }
 
@@ -123,15 +124,15 @@ fn file_names(name: &CredentialName, form: CredentialForm) -> Vec<String> {
     }
 }
 
-/// What the files hold, in the order of their names.
-fn contents(made: &CredentialMade, form: CredentialForm) -> Result<Vec<&str>, Failure> {
-    let ca = made.ca_certificate.as_str();
-    let contents = match (form, &made.token, &made.certificate, &made.key) {
+/// Returns the file contents in the same order as `file_names`.
+fn contents(created: &CredentialMade, form: CredentialForm) -> Result<Vec<&str>, Failure> {
+    let ca = created.ca_certificate.as_str();
+    let contents = match (form, &created.token, &created.certificate, &created.key) {
         (CredentialForm::Token, Some(token), ..) => vec![ca, token],
         (CredentialForm::Certificate, _, Some(certificate), Some(key)) => vec![ca, certificate, key],
         _ => {
-            return Err(Failure::new(format!("the node made `{}` and sent no secret for it", made.name))
-                .next(format!("steadfast credential revoke {}", made.name)));
+            return Err(Failure::new(format!("the node created `{}` but did not return its secret", created.name))
+                .next(format!("steadfast credential revoke {}", created.name)));
         }
     };
     Ok(contents)
@@ -141,13 +142,13 @@ fn listed(credentials: &[CredentialShown], width: Option<u16>) -> String {
     if credentials.is_empty() {
         return "no credentials\n".to_owned();
     }
-    let row = |shown: &CredentialShown| {
-        let form = match shown.form {
+    let row = |credential: &CredentialShown| {
+        let form = match credential.form {
             CredentialForm::Token => "token",
             CredentialForm::Certificate => "certificate",
         };
-        let expires = shown.expires.as_deref().unwrap_or("never");
-        [&shown.name, form, &shown.role, expires, &shown.by].map(clean).to_vec()
+        let expires = credential.expires.as_deref().unwrap_or("never");
+        [&credential.name, form, &credential.role, expires, &credential.by].map(clean).to_vec()
     };
-    table(&["NAME", "KIND", "ROLE", "EXPIRES", "MADE BY"], credentials.iter().map(row).collect(), width)
+    table(&["NAME", "KIND", "ROLE", "EXPIRES", "CREATED BY"], credentials.iter().map(row).collect(), width)
 }

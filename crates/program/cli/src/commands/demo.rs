@@ -1,12 +1,12 @@
-//! `steadfast demo`: handed over to the lab.
+//! `steadfast demo`: the arguments only; the binary implements the demo.
 
-/// Show a cluster of three hosts on this machine
+/// Demonstrate a three-node cluster on this machine
 ///
-/// Without a scenario, a terminal gets a menu; anything else gets the whole story, and the
-/// program exits when it is told.
+/// Without --scenario, the demo shows a menu when run in a terminal. Otherwise it runs the complete demonstration
+/// and then exits.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub struct DemoArgs {
-    /// Show this one thing
+    /// Run only this scenario
     #[arg(long, value_name = "SCENARIO")]
     pub scenario: Option<String>,
 }

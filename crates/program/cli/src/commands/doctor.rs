@@ -1,4 +1,4 @@
-//! `steadfast doctor`: which known failures are here, by what they are recognised, and what mends them.
+//! `steadfast doctor`: diagnoses known problems, shows the evidence, and suggests fixes.
 
 mod fix;
 
@@ -13,38 +13,38 @@ use ::doctor::report::{self, Ran, Report};
 use api::client::{Client, ClientError};
 use api::{EventQuery, PlanInputsQuery, Status};
 
-/// Say which known failures are here, why, and what mends them
+/// Diagnose known problems and suggest fixes
 ///
-/// Each is an article: symptoms, cause and resolution (docs/articles.md). The node is asked what it knows of the
-/// cluster, with the events of the last day from every node, and every article that matches is named with its
-/// evidence. Exit code 3 if any does, 0 if none, or if --fix has resolved them all.
+/// Each known problem is described by an article with symptoms, cause and resolution (docs/articles.md). The
+/// command collects the cluster state and the last day's events from every node, and reports each matching article
+/// with its evidence. The exit code is 3 if any article matches, and 0 if none does or --fix resolved them all.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only this article: its number, such as SF-0001, or that of Microsoft's, such as Q218922
+    /// Check only this article, given by its ID (such as SF-0001) or its Microsoft ID (such as Q218922)
     #[arg(value_name = "ARTICLE", value_parser = article)]
     only: Option<&'static Article>,
-    /// Run the resolutions that are safe, one after the other; what needs somebody who decides is only shown
+    /// Run the safe resolutions one at a time; those that need an administrator's decision are only shown
     #[arg(long)]
     fix: bool,
-    /// Only say what --fix would run
+    /// Show the commands that --fix would run, without running them
     #[arg(long)]
     dry_run: bool,
-    /// List all articles; asks nobody
+    /// List all articles without contacting a node
     #[arg(long, conflicts_with_all = ["only", "fix", "dry_run"])]
     list: bool,
     #[command(flatten)]
     format: Format,
 }
 
-/// What was found when the cluster was looked at.
+/// The result of examining the cluster.
 struct Examination {
-    /// What matches.
+    /// The matching articles.
     matches: Vec<Diagnosis>,
-    /// The node that was asked; none if none answered.
+    /// The status of the connected node, or `None` if no node responded.
     status: Option<Status>,
-    /// What could not be seen, in sentences.
+    /// One message for each piece of information that could not be retrieved.
     unseen: Vec<String>,
-    /// Why no node answered.
+    /// The connection error, if no node responded.
     silence: Option<ClientError>,
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     Ok(Exit::WouldChange)
 }
 
-/// Asks a node for everything that articles speak of. What one question is not answered with is only missing.
+/// Collects all facts that articles refer to. A failed request after the status request only leaves its facts out.
 async fn look(only: Option<&'static Article>, context: &Context<'_>) -> Result<Examination, Failure> {
     let client = context.client()?;
     let status = match client.status().await {
@@ -86,7 +86,7 @@ async fn look(only: Option<&'static Article>, context: &Context<'_>) -> Result<E
 }
 
 async fn ask(client: &Client, status: &Status, unseen: &mut Vec<String>) -> Answers {
-    let mut missing = |what: &str, why: String| unseen.push(format!("{what} could not be seen: {why}"));
+    let mut missing = |what: &str, why: String| unseen.push(format!("could not retrieve {what}: {why}"));
     let query =
         EventQuery { since: Some("1d".to_owned()), limit: Some(facts::EVENTS_MAX), ..EventQuery::default() };
     let events = client.events(&query).await.map_err(|error| missing("events", error.to_string())).ok();
@@ -102,7 +102,7 @@ async fn ask(client: &Client, status: &Status, unseen: &mut Vec<String>) -> Answ
         missing(&format!("the components of {}", silent.node), silent.reason.clone());
     }
     let inputs = client.plan_inputs(&PlanInputsQuery::default()).await;
-    let inputs = inputs.map_err(|error| missing("what is wanted of groups", error.to_string())).ok();
+    let inputs = inputs.map_err(|error| missing("the desired state", error.to_string())).ok();
     Answers { events, events_begin: None, components, inputs }
 }
 
@@ -112,7 +112,7 @@ fn matching(facts: &Facts, only: Option<&'static Article>) -> Vec<Diagnosis> {
     matches
 }
 
-/// Prints what matches, and what was done about it.
+/// Prints the matching articles and, in JSON, the commands that were run.
 fn show(found: &Examination, ran: &[Ran], format: Format, context: &mut Context<'_>) -> Result<(), Failure> {
     if format.json {
         context.out.json(&Report::new(found.status.as_ref(), &found.matches, &found.unseen, ran))?;
@@ -139,7 +139,7 @@ fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
 
 fn article(text: &str) -> Result<&'static Article, String> {
     ::articles::find(text)
-        .ok_or_else(|| "there is no such article: `steadfast doctor --list` shows all".to_owned())
+        .ok_or_else(|| "unknown article; run `steadfast doctor --list` to list all articles".to_owned())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `steadfast events`: what happened, on every node.
+//! `steadfast events`: shows the event logs of all nodes.
 
 use super::{Format, follow};
 use crate::context::Context;
@@ -10,28 +10,28 @@ use crate::render::events::line;
 use api::{EventQuery, Events};
 use model::{NodeName, Timestamp};
 
-/// Show the events of every node
+/// Show the events of all nodes
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Go on with each event as it happens, until interrupted
+    /// Keep printing new events until interrupted
     #[arg(short, long)]
     follow: bool,
-    /// Not before this: a time in RFC 3339, or a duration before now such as 15m
+    /// Show events since this time: an RFC 3339 timestamp, or a duration before now such as 15m
     #[arg(long, value_name = "TIME", value_parser = since)]
     since: Option<String>,
-    /// Only this event: its number or its symbolic name
+    /// Show only events with this numeric ID or symbolic name
     #[arg(long, value_name = "ID", value_parser = event_id)]
     id: Option<u32>,
-    /// Only of this node
+    /// Show only events from this node
     #[arg(long, value_name = "NODE")]
     node: Option<NodeName>,
-    /// Only about this group and its resources
+    /// Show only events about this group and its resources
     #[arg(long, value_name = "GROUP")]
     group: Option<model::GroupName>,
-    /// Only of this level or worse
+    /// Show only events of this severity or higher
     #[arg(long, value_name = "LEVEL", value_parser = LEVELS)]
     level: Option<String>,
-    /// At most the latest so many: 1 to 10000 [default: 1000; with --follow and no --since: 10]
+    /// Number of most recent events to show, 1 to 10000 [default: 1000, or 10 with --follow and no --since]
     #[arg(short = 'n', long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: Option<u32>,
     #[command(flatten)]
@@ -56,7 +56,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     }
     let found = client.events(&query).await?;
     if args.format.json {
-        // An array: who is silent goes to standard error, where scripts do not trip over it.
+        // Print a plain array. Warnings about unresponsive nodes go to standard error so as not to break scripts.
         context.out.json(&found.events)?;
     } else {
         let lines: String = found.events.iter().map(line).collect();
@@ -66,16 +66,16 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     Ok(Exit::Done)
 }
 
-/// Says whose events are missing.
+/// Prints a warning for each node whose events are missing.
 pub(super) fn name_silent(found: &Events, out: &mut Out) {
     for silent in &found.silent {
-        let who = tone("warning:", Tone::Doubt);
-        let text = format!("{} did not answer, its events are missing: {}", silent.node, silent.reason);
-        out.say(&format!("{who} {}", clean(&text)));
+        let prefix = tone("warning:", Tone::Doubt);
+        let text = format!("the events of {} are missing because it did not respond: {}", silent.node, silent.reason);
+        out.say(&format!("{prefix} {}", clean(&text)));
     }
 }
 
-/// Checked here, so that a slip is a usage error; what it means is the daemon's to say, by its own clock.
+/// Validates `--since` so that a typo is a usage error. The daemon interprets the value using its own clock.
 fn since(text: &str) -> Result<String, String> {
     if super::duration(text).is_ok() || text.parse::<Timestamp>().is_ok() {
         return Ok(text.to_owned());
@@ -84,7 +84,7 @@ fn since(text: &str) -> Result<String, String> {
 }
 
 fn event_id(text: &str) -> Result<u32, String> {
-    // A number need not be in the catalogue: a newer node may log what this version does not know.
+    // A numeric ID need not be in the catalogue: a newer node may log events that this version does not know.
     text.parse().or_else(|_| ::events::find(text).map(|entry| entry.id).map_err(|error| error.to_string()))
 }
 

@@ -1,4 +1,4 @@
-//! `steadfast explain`: what an event means, what an article says, or why a group is where it is.
+//! `steadfast explain`: explains the placement of a group, an event, or an article.
 
 mod article;
 mod event;
@@ -11,14 +11,14 @@ use crate::failure::Failure;
 use crate::offline::Given;
 use model::GroupName;
 
-/// Explain a group: why it is where it is; an event: its cause, and what to do about it; or an article
+/// Explain the placement of a group, the cause and remedy of an event, or an article
 ///
-/// Of a group, planned as by `steadfast plan`, every node is told with what became of it, and every step with
-/// what it waits for. The catalogue of events and the articles are in the program, so for them no daemon is needed.
+/// For a group, the command plans as `steadfast plan` does, and shows the verdict for each node and the
+/// dependencies of each step. The event catalogue and the articles are built in, so they do not require a daemon.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The group; the event's number or symbolic name; or the article's number, such as SF-0001 or Q218922
-    #[arg(value_name = "WHAT")]
+    /// Group name, event ID or symbolic name, or article ID (such as SF-0001 or Q218922)
+    #[arg(value_name = "GROUP|EVENT|ARTICLE")]
     what: String,
     #[command(flatten)]
     pub(crate) given: Given,
@@ -34,7 +34,7 @@ pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, 
         return event::run(&args.what, args.format, context);
     }
     match group::run(&args.what, &args.given, args.format, context).await {
-        // Nobody can say whether there is such a group; that it is no event is certain.
+        // Without a daemon the group cannot be looked up, but the name is known not to be an event. Report that.
         Err(failure) if failure.exit() == Exit::NoAnswer && !args.given.is_anything() => {
             event::run(&args.what, args.format, context)
         }
@@ -42,9 +42,9 @@ pub(crate) async fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, 
     }
 }
 
-/// Numbers are events, and so is what cannot be the name of a group, such as `NODE_DOWN`. Whoever has a group
-/// that is called like an event asks for it with `--at-time now`.
-fn is_event(what: &str) -> bool {
-    let is_number = what.bytes().all(|byte| byte.is_ascii_digit());
-    is_number || what.parse::<GroupName>().is_err() || ::events::find(what).is_ok()
+/// Returns whether `name` refers to an event: a number, a catalogue name, or an invalid group name such as
+/// `NODE_DOWN`. To explain a group that is named like an event, add `--at-time now`.
+fn is_event(name: &str) -> bool {
+    let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
+    is_number || name.parse::<GroupName>().is_err() || ::events::find(name).is_ok()
 }

@@ -1,4 +1,4 @@
-//! `steadfast events --follow`: each event as it happens, also across a node's restart.
+//! `steadfast events --follow`: streams events, and reconnects when the node restarts.
 
 use super::Format;
 use super::events::name_silent;
@@ -13,22 +13,22 @@ use model::{NodeName, Revision, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-/// How many past events to begin with where nobody says, as `tail -f` does.
+/// The default number of past events to print first, as in `tail -f`.
 const FIRST: usize = 10;
 
-/// How long to wait before a lost connection is tried again: a daemon restarts in less than that.
+/// The delay before each reconnection attempt. A daemon restarts in less time than this.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How far before the last event to begin again. Events of several nodes arrive in the order of
-/// their clocks, which may differ by that much without anybody noticing.
+/// The stream resumes this long before the last event. Events are ordered by the clocks of their nodes,
+/// which may differ by this much unnoticed.
 const OVERLAP: Duration = Duration::from_secs(60);
 
-/// How many changes of the cluster to remember, so that no node tells them a second time. More
-/// than happen within the overlap.
+/// The number of cluster changes remembered for deduplication across nodes. It exceeds the number that can
+/// occur within `RESUME_OVERLAP`.
 const REVISIONS_MAX: usize = 10_000;
 
-/// Prints events as they happen, until interrupted. A node that does not answer at the start is a
-/// failure; one that stops answering later is waited for.
+/// Prints events until interrupted. A failure of the first connection is an error; later connection losses
+/// are retried.
 pub(crate) async fn run(
     client: &Client,
     query: EventQuery,
@@ -36,10 +36,10 @@ pub(crate) async fn run(
     out: &mut Out,
 ) -> Result<Exit, Failure> {
     let mut seen = Seen::since(now());
-    // The past is asked for once the stream stands, so that nothing falls between the two.
+    // Open the stream before querying past events, so that no event is missed in between.
     let mut stream = client.events_stream(&EventQuery { limit: None, ..query.clone() }).await?;
     if query.since.is_none() {
-        // More is asked for than is printed: what is older must not be printed later either.
+        // Fetch more than is printed and mark the rest as seen, so that older events are not printed later.
         let mut past = client.events(&EventQuery { limit: None, ..query.clone() }).await?;
         name_silent(&past, out);
         let printed = query.limit.map_or(FIRST, |limit| limit as usize);
@@ -53,7 +53,7 @@ pub(crate) async fn run(
         while let Some(event) = next(&mut stream).await? {
             show(vec![event], &mut seen, format, out)?;
         }
-        out.say("the connection ended; trying again until it comes back");
+        out.say("connection lost; reconnecting");
         stream = reconnect(client, &seen.resume(&query)).await?;
     }
 }
@@ -69,7 +69,7 @@ async fn reconnect(client: &Client, query: &EventQuery) -> Result<EventStream, F
     }
 }
 
-/// The next event; nothing when the connection is over, however it ended.
+/// Returns the next event, or `None` once the connection has closed or failed.
 async fn next(stream: &mut EventStream) -> Result<Option<EventRecord>, Failure> {
     match stream.next().await {
         Ok(event) => Ok(event),
@@ -78,7 +78,7 @@ async fn next(stream: &mut EventStream) -> Result<Option<EventRecord>, Failure> 
     }
 }
 
-/// Prints what was not printed yet.
+/// Prints the events that have not been printed yet.
 fn show(events: Vec<EventRecord>, seen: &mut Seen, format: Format, out: &mut Out) -> Result<(), Failure> {
     for event in events {
         match seen.is_new(&event) {
@@ -90,21 +90,21 @@ fn show(events: Vec<EventRecord>, seen: &mut Seen, format: Format, out: &mut Out
     Ok(())
 }
 
-/// By this machine's clock; it matters only until the first event has arrived.
+/// The local wall-clock time. It is used only until the first event arrives.
 fn now() -> Timestamp {
     let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_unix_ms(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// What was printed already.
+/// Tracks the events already seen, to suppress duplicates.
 struct Seen {
-    /// The last number of each node.
+    /// The highest sequence number seen from each node.
     last: BTreeMap<NodeName, u64>,
-    /// The latest changes of the cluster; every node logs them.
+    /// The most recent cluster changes, each of which is logged by every node.
     revisions: BTreeSet<(Revision, u32, String)>,
-    /// When the first connection was made.
+    /// The time of the first connection.
     began: Timestamp,
-    /// The latest event's time.
+    /// The time of the latest event.
     until: Option<Timestamp>,
 }
 
@@ -113,11 +113,11 @@ impl Seen {
         Self { last: BTreeMap::new(), revisions: BTreeSet::new(), began, until: None }
     }
 
-    /// Whether this was not told yet; it is from now on.
+    /// Records `event` and returns whether it had not been seen before.
     fn is_new(&mut self, event: &EventRecord) -> bool {
         let last = self.last.entry(event.node.clone()).or_default();
-        let mut tell = |at| self.revisions.insert((at, event.id, event.text.clone()));
-        let is_new = event.seq > *last && event.revision.is_none_or(&mut tell);
+        let mut record_change = |at| self.revisions.insert((at, event.id, event.text.clone()));
+        let is_new = event.seq > *last && event.revision.is_none_or(&mut record_change);
         *last = event.seq.max(*last);
         self.until = self.until.max(Some(event.time));
         if self.revisions.len() > REVISIONS_MAX {
@@ -126,7 +126,7 @@ impl Seen {
         is_new
     }
 
-    /// The query that goes on where this ends.
+    /// Returns the query that resumes the stream after a reconnection.
     fn resume(&self, query: &EventQuery) -> EventQuery {
         let overlap_ms = u64::try_from(OVERLAP.as_millis()).unwrap_or(0);
         let from = self.until.unwrap_or(self.began).unix_ms().saturating_sub(overlap_ms);
@@ -152,7 +152,7 @@ mod tests {
         let first = samples::event("n1", 1, Some(7));
         assert!(seen.is_new(&first));
         assert!(!seen.is_new(&first));
-        assert!(!seen.is_new(&samples::event("n2", 9, Some(7))), "the same change, told by another node");
+        assert!(!seen.is_new(&samples::event("n2", 9, Some(7))), "same change, logged by another node");
         assert!(seen.is_new(&samples::event("n2", 10, None)));
         let query = seen.resume(&query);
         assert_eq!((query.limit, query.since.as_deref()), (None, Some("2026-11-22T18:29:00.000Z")));

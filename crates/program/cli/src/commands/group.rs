@@ -1,4 +1,4 @@
-//! `steadfast group`: groups of resources, which move as one.
+//! `steadfast group`: groups of resources, which move as a unit.
 
 use super::waiting::{WaitOptions, dry_run, named, wait};
 use super::{Format, not_found};
@@ -9,14 +9,14 @@ use crate::render::groups;
 use api::{Changed, GroupShown, MoveRequest};
 use model::{GroupName, NodeName};
 
-/// What to do with groups.
+/// The `group` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// List the groups
     List(Format),
     /// Show a group and its resources
     Show {
-        /// Its name
+        /// Group name
         #[arg(value_name = "GROUP")]
         name: GroupName,
         #[command(flatten)]
@@ -24,32 +24,33 @@ pub(crate) enum Command {
     },
     /// Move a group to another node
     ///
-    /// Returns when it runs there. It stays there until something else is asked for, or it cannot be there.
-    /// Of a clone with roles, the copy on that node becomes the primary.
+    /// The command returns when the group is online on the target node. The group stays there until another request
+    /// replaces this one or the node can no longer run it. For a clone with roles, the instance on the target node
+    /// becomes the primary.
     Move {
-        /// Its name
+        /// Group name
         #[arg(value_name = "GROUP")]
         name: GroupName,
-        /// Where to [default: the best node that it is not on]
+        /// Target node [default: the best node other than the current owner]
         #[arg(long, value_name = "NODE")]
         to: Option<NodeName>,
-        /// What was asked for before is not wanted any more: it goes where it should be
+        /// Cancel an earlier move request and return the group to normal placement
         #[arg(long, conflicts_with_all = ["to", "dry_run"])]
         cancel: bool,
         #[command(flatten)]
         options: WaitOptions,
     },
-    /// Have a group run
+    /// Bring a group online
     Online {
-        /// Its name
+        /// Group name
         #[arg(value_name = "GROUP")]
         name: GroupName,
         #[command(flatten)]
         options: WaitOptions,
     },
-    /// Stop a group, until it is wanted online again
+    /// Take a group offline until `steadfast group online` is run
     Offline {
-        /// Its name
+        /// Group name
         #[arg(value_name = "GROUP")]
         name: GroupName,
         #[command(flatten)]
@@ -82,17 +83,17 @@ async fn relocate(
     let client = context.client()?;
     let request = MoveRequest { to, dry_run: options.dry_run, ..MoveRequest::default() };
     let changed = client.group_move(name, &request).await?;
-    let to: NodeName = changed.text.parse().map_err(|_| Failure::new("the node's answer names no node"))?;
+    let to: NodeName = changed.text.parse().map_err(|_| Failure::new("the response has no valid target node"))?;
     if options.dry_run {
-        let asked = |view: &mut planner::View| view.groups.entry(name.clone()).or_default().asked = Some(to);
-        return dry_run(context, asked).await;
+        let request_move = |view: &mut planner::View| view.groups.entry(name.clone()).or_default().asked = Some(to);
+        return dry_run(context, request_move).await;
     }
-    let changed = Changed { text: format!("group {name} is to move to {to}"), ..changed };
+    let changed = Changed { text: format!("group {name} will move to {to}"), ..changed };
     context.out.say(&format!("{} (revision {})", changed.text, changed.revision));
     if options.no_wait {
         return Ok(Exit::Done);
     }
-    let is_there = |groups: &[GroupShown]| {
+    let has_moved = |groups: &[GroupShown]| {
         named(groups, name).is_some_and(|group| {
             let is_primary =
                 group.primaries.as_ref().is_none_or(|all| all.iter().any(|node| node == to.as_str()));
@@ -101,7 +102,7 @@ async fn relocate(
         })
     };
     let undo = format!("steadfast group move {name} --cancel");
-    wait(context, &changed, |group| group.name == name.as_str(), is_there, &undo).await
+    wait(context, &changed, |group| group.name == name.as_str(), has_moved, &undo).await
 }
 
 async fn want(
@@ -122,12 +123,12 @@ async fn want(
         return Ok(Exit::Done);
     }
     let wanted = if online { "online" } else { "offline" };
-    let is_so = |groups: &[GroupShown]| {
+    let has_wanted_state = |groups: &[GroupShown]| {
         named(groups, name).is_some_and(|group| group.state == wanted && (online || group.owner.is_none()))
     };
     let other = if online { "offline" } else { "online" };
     let undo = format!("steadfast group {other} {name}");
-    wait(context, &changed, |group| group.name == name.as_str(), is_so, &undo).await
+    wait(context, &changed, |group| group.name == name.as_str(), has_wanted_state, &undo).await
 }
 
 async fn list(format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {

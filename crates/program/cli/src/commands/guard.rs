@@ -19,94 +19,94 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// What to do with the guard.
+/// The `guard` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Say what stands guard on this node, and what was let through
+    /// Show the guard's hooks, pins, shield and active overrides on this node
     Status(Format),
-    /// Say whether these packages would be refused; installs nothing
+    /// Check whether the guard would block packages, without installing them
     ///
-    /// Exit code 1 if one would be.
+    /// The exit code is 1 if any package would be blocked.
     Check {
-        /// The packages, as files
+        /// Package files to check
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
-    /// Let a package through that is refused, on this node, for a while
+    /// Temporarily allow a blocked package on this node
     ///
-    /// Root on this node may. It is told as an event on every node, and the components that it brings are still
-    /// held against the baseline: the node is not ready for what stands on them.
+    /// Requires root on this node. The override is logged as an event on every node. The components that the package
+    /// installs are still compared with the baseline, so the node is not ready for resources that depend on them.
     Allow {
-        /// Which; without a version, any
+        /// Package to allow; without a version, all versions are allowed
         #[arg(value_name = "PACKAGE[=VERSION]")]
         package: String,
-        /// Why; it is told with the event
+        /// Reason for the override, recorded in the event log
         #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// For how long
-        #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = duration)]
+        /// Validity period of the override
+        #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = duration)]
         how_long: Duration,
     },
-    /// Write the preferences by which apt does not even choose what would be refused
+    /// Write apt preferences that prevent apt from selecting blocked versions
     ///
-    /// Done by itself after `apt update`, and when another baseline counts.
+    /// This runs automatically after `apt update` and whenever the baseline changes.
     Pins {
-        /// Say nothing unless something is wrong
+        /// Print only errors
         #[arg(long)]
         quiet: bool,
     },
-    /// Make the package that conflicts with what would be refused, so that dpkg says no by itself
+    /// Build the shield package, which conflicts with blocked versions so that dpkg itself rejects them
     ///
-    /// Make it again when another baseline counts; a rollout does that by itself where it is installed.
+    /// Rebuild the shield whenever the baseline changes. A rollout rebuilds it on nodes where it is installed.
     Shield {
-        /// Install it
+        /// Install the package
         #[arg(long, conflicts_with = "out")]
         install: bool,
-        /// Write it to this file
+        /// Write the package to this file
         #[arg(long, value_name = "FILE", required_unless_present = "install")]
         out: Option<PathBuf>,
     },
-    /// What package managers call before they change anything; of no use by hand
+    /// Run the pre-installation hook (internal; called by package managers)
     #[command(hide = true)]
     Hook {
-        /// Who calls
+        /// Calling package manager
         caller: hook::Caller,
     },
 }
 
 pub(crate) fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let folder = Folder::in_data_dir(&context.data_dir()?);
+    let dir = Folder::in_data_dir(&context.data_dir()?);
     match command {
-        Command::Status(format) => status(&folder, format, context),
-        Command::Check { files } => check(&folder, &files, context),
-        Command::Allow { package, reason, how_long } => allow(&folder, &package, reason, how_long, context),
-        Command::Pins { quiet } => system::pins(&folder, quiet, context),
-        Command::Shield { install, out } => system::shield(&folder, install, out.as_deref(), context),
-        Command::Hook { .. } => Err(Failure::usage("a hook is called by a package manager")),
+        Command::Status(format) => status(&dir, format, context),
+        Command::Check { files } => check(&dir, &files, context),
+        Command::Allow { package, reason, how_long } => allow(&dir, &package, reason, how_long, context),
+        Command::Pins { quiet } => system::pins(&dir, quiet, context),
+        Command::Shield { install, out } => system::shield(&dir, install, out.as_deref(), context),
+        Command::Hook { .. } => Err(Failure::usage("this hook can be called only by a package manager")),
     }
 }
 
-/// The wall clock.
+/// The current wall-clock time.
 fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::from_unix_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// The policy of this node, or why there is none.
-fn policy(folder: &Folder) -> Result<package_guard::folder::Policy, Failure> {
-    folder.policy().map_err(|error| {
-        let failure = Failure::new("the guard of this node has nothing to go by").because(&error);
+/// Loads the guard policy of this node.
+fn policy(dir: &Folder) -> Result<package_guard::folder::Policy, Failure> {
+    dir.policy().map_err(|error| {
+        let failure = Failure::new("cannot load the guard policy of this node").because(&error);
         match error {
             PolicyError::None => failure.next("steadfast baseline capture, on any node of the cluster"),
             PolicyError::Unreadable { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
-                failure.next("the same as root")
+                failure.next("run the command again as root")
             }
-            _ => failure.next("systemctl restart steadfast: the daemon writes it anew"),
+            _ => failure.next("run `systemctl restart steadfast`; the daemon rewrites the policy"),
         }
     })
 }
 
-/// As it is printed.
+/// The output of `guard status`.
 #[derive(Serialize)]
 struct Standing {
     cluster: String,
@@ -116,82 +116,82 @@ struct Standing {
     permits: Vec<Permit>,
 }
 
-fn status(folder: &Folder, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let policy = policy(folder)?;
+fn status(dir: &Folder, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+    let policy = policy(dir)?;
     let now = now();
-    let standing = Standing {
+    let status = Standing {
         cluster: policy.cluster.to_string(),
         baseline: policy.baseline.generation.0,
         hooks: system::Hooks::look(Path::new("/")),
         shield: system::installed_shield(Path::new("/")),
-        permits: folder.permits().into_iter().filter(|permit| now < permit.until).collect(),
+        permits: dir.permits().into_iter().filter(|permit| now < permit.until).collect(),
     };
     if format.json {
-        context.out.json(&standing)?;
+        context.out.json(&status)?;
         return Ok(Exit::Done);
     }
-    let mut text = format!("guards    baseline {} of cluster {}\n", standing.baseline, standing.cluster);
-    let is = |there: bool| if there { "yes" } else { "no: install the package steadfast" };
-    text.push_str(&format!("apt       {}\n", is(standing.hooks.apt)));
-    text.push_str(&format!("dpkg      {}\n", is(standing.hooks.dpkg)));
+    let mut text = format!("guards    baseline {} of cluster {}\n", status.baseline, status.cluster);
+    let hook_status = |installed: bool| if installed { "yes" } else { "no; install the steadfast package" };
+    text.push_str(&format!("apt       {}\n", hook_status(status.hooks.apt)));
+    text.push_str(&format!("dpkg      {}\n", hook_status(status.hooks.dpkg)));
     text.push_str(&format!(
         "pins      {}\n",
-        if standing.hooks.pins { "yes" } else { "none are needed, or none are written" }
+        if status.hooks.pins { "yes" } else { "none (not needed or not written)" }
     ));
     let wanted = package_guard::shield::version(&policy.baseline);
-    text.push_str(&match &standing.shield {
-        Some(version) if *version == wanted => format!("shield    of baseline {version}\n"),
+    text.push_str(&match &status.shield {
+        Some(version) if *version == wanted => format!("shield    for baseline {version}\n"),
         Some(version) => {
             format!(
-                "shield    of baseline {version}; `steadfast guard shield --install` brings it to {wanted}\n"
+                "shield    for baseline {version}; `steadfast guard shield --install` updates it to {wanted}\n"
             )
         }
         None => "shield    none; `steadfast guard shield --install` adds one\n".to_owned(),
     });
-    for Permit { package, version, until, reason, by } in &standing.permits {
+    for Permit { package, version, until, reason, by } in &status.permits {
         let version = version.as_ref().map(|version| format!(" {version}")).unwrap_or_default();
-        text.push_str(&format!("let through until {until}: {package}{version} ({by}: {reason})\n"));
+        text.push_str(&format!("allowed until {until}: {package}{version} ({by}: {reason})\n"));
     }
     context.out.data(&text)?;
     Ok(Exit::Done)
 }
 
-fn check(folder: &Folder, files: &[PathBuf], context: &mut Context<'_>) -> Result<Exit, Failure> {
-    policy(folder)?;
+fn check(dir: &Folder, files: &[PathBuf], context: &mut Context<'_>) -> Result<Exit, Failure> {
+    policy(dir)?;
     for file in files {
         if !file.is_file() {
-            return Err(Failure::new(format!("{} is no file", file.display())));
+            return Err(Failure::new(format!("{} is not a file", file.display())));
         }
     }
     let change =
         |file: &PathBuf| Change { name: None, installed: None, version: None, file: Some(file.clone()) };
     let changes: Vec<Change> = files.iter().map(change).collect();
-    let answer = answer::decide(folder, &changes, Path::new("/"), now());
-    context.out.say_block(&answer.text());
-    if answer.refused.is_empty() {
-        context.out.say("Nothing of it would be refused.");
+    let decision = answer::decide(dir, &changes, Path::new("/"), now());
+    context.out.say_block(&decision.text());
+    if decision.refused.is_empty() {
+        context.out.say("No package would be blocked.");
         return Ok(Exit::Done);
     }
     Ok(Exit::Failed)
 }
 
 fn allow(
-    folder: &Folder,
+    dir: &Folder,
     package: &str,
     reason: String,
     how_long: Duration,
     context: &mut Context<'_>,
 ) -> Result<Exit, Failure> {
-    let policy = policy(folder)?;
+    let policy = policy(dir)?;
     if reason.trim().is_empty() {
-        return Err(Failure::usage("a reason is wanted: it is what somebody reads who finds out"));
+        return Err(Failure::usage("--reason must not be empty: it is recorded in the event log"));
     }
     let (name, version) = match package.split_once('=') {
         Some((name, version)) => (name, Some(version.to_owned())),
         None => (package, None),
     };
     if name.is_empty() || version.as_ref().is_some_and(String::is_empty) {
-        return Err(Failure::usage(format!("`{package}` is no package: expected helper or helper=3.0-1")));
+        return Err(Failure::usage(format!("invalid package `{package}`: expected NAME or NAME=VERSION")));
     }
     let now = now();
     let permit = Permit {
@@ -202,16 +202,16 @@ fn allow(
         by: format!("root on {}", policy.node),
     };
     let failed = |error: io::Error| {
-        Failure::new("the leave cannot be written down")
-            .because(format!("{}: {error}", folder.path().display()))
+        Failure::new("cannot save the override")
+            .because(format!("{}: {error}", dir.path().display()))
     };
-    folder.change_permits(now, |permits| permits.push(permit.clone())).map_err(failed)?;
+    dir.change_permits(now, |permits| permits.push(permit.clone())).map_err(failed)?;
     let note =
         GuardNote { at: now, installer: "steadfast".to_owned(), what: GuardDeed::Allowed(permit.clone()) };
-    folder.note(&note).map_err(failed)?;
+    dir.note(&note).map_err(failed)?;
     context.out.say(&format!("{package} may be installed on this node until {}.", permit.until));
     if system::installed_shield(Path::new("/")).is_some() {
-        context.out.say("The shield forbids it too until it is made anew: steadfast guard shield --install");
+        context.out.say("The shield still blocks the package. Rebuild it: steadfast guard shield --install");
     }
     Ok(Exit::Done)
 }

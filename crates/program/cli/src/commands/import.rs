@@ -1,4 +1,4 @@
-//! `steadfast import`: a declarative file from the configuration of Pacemaker or keepalived.
+//! `steadfast import`: converts a Pacemaker or keepalived configuration to a cluster configuration.
 
 mod compare;
 
@@ -12,20 +12,20 @@ use crate::render::wrap;
 use importer::{Finding, Verdict};
 use std::path::PathBuf;
 
-/// The largest input: a CIB with the history of thousands of resources.
+/// The maximum input size, enough for a CIB with the history of thousands of resources.
 const BYTES_MAX: u64 = 128 << 20;
 
-/// Translate a configuration of Pacemaker or keepalived into a declarative file
+/// Convert a Pacemaker or keepalived configuration to a cluster configuration
 ///
-/// Reads a CIB (`cibadmin -Q`, `pcs cluster cib`), the output of `crm configure show`, or a keepalived.conf. The new file
-/// goes to standard output. The report goes to standard error: what is the same, what differs, and what has no
-/// equivalent. Passwords are not printed. No cluster is asked or changed.
+/// Reads a CIB (`cibadmin -Q`, `pcs cluster cib`), the output of `crm configure show`, or a keepalived.conf. The
+/// cluster configuration is written to standard output. A report on standard error lists the settings that behave
+/// the same, behave differently, or have no equivalent. Passwords are not printed. No cluster is contacted or changed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The file; - for standard input
+    /// Input file, or `-` for standard input
     file: PathBuf,
-    /// Instead of the file, show where the two clusters would place resources differently, now and after each single
-    /// failure; exit code 3 if they would. Needs a CIB, and for the failures crm_simulate
+    /// Instead of the configuration, show where Pacemaker and Steadfast would place resources differently, now and
+    /// after each single failure; exit with code 3 if they differ. Requires a CIB, and crm_simulate for the failures
     #[arg(long)]
     compare: bool,
     #[command(flatten)]
@@ -43,7 +43,7 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failur
     };
     let bytes = bytes.map_err(|error| failure().because(error))?;
     if bytes.len() as u64 > BYTES_MAX {
-        return Err(failure().because(format!("it is longer than {} MiB", BYTES_MAX >> 20)));
+        return Err(failure().because(format!("the input is larger than {} MiB", BYTES_MAX >> 20)));
     }
     let text = importer::decode(&bytes);
     let import = importer::import(&text)
@@ -55,12 +55,12 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failur
         context.out.json(&import)?;
     } else {
         context.out.data(&import.file)?;
-        // Standard output is mostly a file here, and has no width.
+        // Standard output is usually redirected to a file here, so it has no width.
         let width = context.out.width().or(Some(80));
         context.out.say_block(&report(&import.findings, width));
     }
     let unusable =
-        || Failure::new("the new file cannot be applied as it is").next("see `the whole file` in the report");
+        || Failure::new("the generated configuration is not valid").next("see `the whole file` in the report");
     import.spec.map(|_| Exit::Done).ok_or_else(unusable)
 }
 
@@ -72,15 +72,15 @@ fn report(findings: &[Finding], width: Option<u16>) -> String {
         let all = || findings.iter().filter(|finding| finding.verdict == verdict);
         let lines = match verdict {
             Verdict::Same => {
-                vec![all().map(|it| format!("{} ({})", it.subject, it.line)).collect::<Vec<_>>().join(", ")]
+                vec![all().map(|item| format!("{} ({})", item.subject, item.line)).collect::<Vec<_>>().join(", ")]
             }
-            _ => all().map(|it| format!("line {}, {}: {}", it.line, it.subject, it.text)).collect(),
+            _ => all().map(|item| format!("line {}, {}: {}", item.line, item.subject, item.text)).collect(),
         };
         text += &format!("\n{heading}: {}\n", all().count());
         text.extend(
             lines
                 .iter()
-                .filter(|it| !it.is_empty())
+                .filter(|item| !item.is_empty())
                 .map(|line| wrap(&format!("* {}", clean(line)), width, 2) + "\n"),
         );
     }

@@ -1,4 +1,4 @@
-//! `steadfast init`: the first node forms a cluster.
+//! `steadfast init`: creates a cluster on its first node.
 
 use crate::context::Context;
 use crate::exit::Exit;
@@ -6,13 +6,13 @@ use crate::failure::Failure;
 use api::InitRequest;
 use model::ClusterName;
 
-/// Form a cluster of this one node
+/// Create a new cluster with this node as its first member
 ///
-/// The daemon must be running. The line that makes another node join is printed on standard
-/// output; it holds a token that is good for one node.
+/// The daemon must be running. The command for joining another node is printed on standard output. It contains a
+/// join token that is valid for one node.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The cluster's name: 1 to 63 of a-z, 0-9 and -
+    /// Cluster name: 1 to 63 lower-case letters, digits and hyphens
     #[arg(long, value_name = "CLUSTER")]
     name: ClusterName,
 }
@@ -20,11 +20,11 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let done = context.client()?.init(&InitRequest { name: args.name.into() }).await?;
     let out = &mut *context.out;
-    out.say(&format!("{} is formed, {} is its first node", done.cluster, done.node));
+    out.say(&format!("created cluster {} with {} as its first node", done.cluster, done.node));
     out.say(
-        "`join --token -` reads the token from standard input, which keeps it out of the list of processes",
+        "`join --token -` reads the token from standard input, which keeps it out of the process list",
     );
-    out.say(&format!("on the next node, with its daemon running, until {}:", done.token_expires));
+    out.say(&format!("start the daemon on the next node and run this there before {}:", done.token_expires));
     out.data(&format!("steadfast join {} --token {}\n", done.address, done.token))?;
     Ok(Exit::Done)
 }

@@ -1,4 +1,4 @@
-//! `steadfast join`: this node becomes a member.
+//! `steadfast join`: adds this node to a cluster.
 
 use crate::context::Context;
 use crate::exit::Exit;
@@ -12,23 +12,22 @@ use model::Endpoint;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-/// Longer than any token, short enough that a wrong file is noticed.
+/// Longer than any token, but short enough to detect the wrong input file.
 const TOKEN_BYTES_MAX: u64 = 4096;
 
-/// How often a person is told how far it is.
+/// The interval between progress updates on a terminal.
 const PROGRESS: Duration = Duration::from_secs(1);
 
-/// Make this node a member of a cluster
+/// Join this node to an existing cluster
 ///
-/// The daemon must be running. Ends with 0 when the node is a full member: it has the whole
-/// database, and votes if the cluster has a vote for it. A join that fails leaves the token as
-/// good as it was.
+/// The daemon must be running. The command exits with code 0 when the node is a full member: it has a complete
+/// replica of the cluster database and is a voter if the cluster needs one. A failed join does not use up the token.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A member's address; without a port, 7400 is meant
+    /// Address of a cluster member; the default port is 7400
     #[arg(value_name = "ADDRESS", value_parser = settings::address)]
     address: Endpoint,
-    /// The join token; `-` reads it from standard input, which keeps it out of the list of processes
+    /// Join token, or `-` to read it from standard input, which keeps it out of the process list
     #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
     token: String,
 }
@@ -57,13 +56,13 @@ fn token(given: String, context: &mut Context<'_>) -> Result<String, Failure> {
     let token = files::read_stdin_line("the join token", TOKEN_BYTES_MAX)?;
     let token = token.trim();
     if token.is_empty() {
-        return Err(Failure::usage("there is no join token on standard input")
-            .next("steadfast token create, on a member; it prints one"));
+        return Err(Failure::usage("no join token was found on standard input")
+            .next("run `steadfast token create` on a cluster member to get a token"));
     }
     Ok(token.to_owned())
 }
 
-/// Waits for the join, and tells a person meanwhile what the daemon says it is doing.
+/// Waits for the join to finish. On a terminal, also prints the progress that the daemon reports.
 async fn wait(
     client: &Client,
     command: &JoinCommand,
@@ -74,21 +73,21 @@ async fn wait(
         return join.await;
     }
     context.out.say(&format!("joining through {}", command.address));
-    let mut said = String::new();
+    let mut last_progress = String::new();
     loop {
         tokio::select! {
             done = &mut join => return done,
             () = tokio::time::sleep(PROGRESS) => {}
         }
-        let asked = tokio::select! {
+        let response = tokio::select! {
             done = &mut join => return done,
-            asked = client.status() => asked,
+            response = client.status() => response,
         };
-        if let Ok(status) = asked
-            && status.standing.text != said
+        if let Ok(status) = response
+            && status.standing.text != last_progress
         {
-            said = status.standing.text;
-            context.out.say(&tone(&clean(&said), Tone::Faint));
+            last_progress = status.standing.text;
+            context.out.say(&tone(&clean(&last_progress), Tone::Faint));
         }
     }
 }

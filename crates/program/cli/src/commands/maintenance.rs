@@ -1,4 +1,4 @@
-//! `steadfast maintenance`: hands off, for as long as somebody works.
+//! `steadfast maintenance`: turns maintenance mode on or off.
 
 use crate::context::Context;
 use crate::exit::Exit;
@@ -6,26 +6,26 @@ use crate::failure::Failure;
 use clap::ValueEnum;
 use model::GroupName;
 
-/// Leave the cluster or a group alone, or no more
+/// Turn maintenance mode on or off for the cluster or a group
 ///
-/// What is in maintenance is looked at, and nothing is started, stopped, moved or taken over. Without a
-/// group it is for the whole cluster. It lasts until it is switched off.
+/// In maintenance mode, resources are still monitored, but nothing is started, stopped, moved or failed over.
+/// Maintenance mode stays on until it is turned off.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Whether
-    #[arg(value_enum)]
+    /// Whether to turn maintenance mode on or off
+    #[arg(value_enum, value_name = "on|off")]
     switch: Switch,
-    /// Only this group
+    /// Apply to this group only [default: the whole cluster]
     #[arg(value_name = "GROUP")]
     group: Option<GroupName>,
 }
 
-/// Whether it is on.
+/// The requested state of maintenance mode.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum Switch {
-    /// Leave it alone
+    /// Enter maintenance mode
     On,
-    /// Go on
+    /// Leave maintenance mode and resume normal operation
     Off,
 }
 

@@ -1,4 +1,4 @@
-//! `steadfast man`: the manual pages.
+//! `steadfast man`: generates the manual pages.
 
 use crate::args::Cli;
 use crate::context::Context;
@@ -7,10 +7,10 @@ use crate::failure::Failure;
 use clap::CommandFactory;
 use std::path::PathBuf;
 
-/// Write the manual pages, one per command, into a folder
+/// Write the manual pages, one per command, to a directory
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The folder; it is made if need be
+    /// Output directory; created if it does not exist
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }
@@ -19,8 +19,8 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, Failur
     std::fs::create_dir_all(&args.dir)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), &args.dir))
         .map_err(|error| {
-            Failure::new(format!("cannot write the manual pages into {}", args.dir.display())).because(error)
+            Failure::new(format!("cannot write the manual pages to {}", args.dir.display())).because(error)
         })?;
-    context.out.say(&format!("the manual pages are in {}", args.dir.display()));
+    context.out.say(&format!("wrote the manual pages to {}", args.dir.display()));
     Ok(Exit::Done)
 }

@@ -1,4 +1,4 @@
-//! `steadfast node`: the members.
+//! `steadfast node`: manages the members of the cluster.
 
 use super::Format;
 use super::waiting::{WaitOptions, dry_run, wait};
@@ -9,74 +9,76 @@ use crate::render::nodes;
 use api::GroupShown;
 use model::NodeName;
 
-/// What to do with nodes.
+/// The `node` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// List the nodes
     List(Format),
     /// Show a node
     Show {
-        /// Its name
+        /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
         #[command(flatten)]
         format: Format,
     },
-    /// Move everything away from a node, and give it nothing more
+    /// Move all groups off a node and stop placing groups on it
     Drain {
-        /// Its name
+        /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
         #[command(flatten)]
         options: WaitOptions,
     },
-    /// Leave a node what it has, and give it nothing more
+    /// Stop placing groups on a node, but leave its current groups running
     Pause {
-        /// Its name
+        /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
         #[command(flatten)]
         options: WaitOptions,
     },
-    /// Use a node again that was drained or paused
+    /// Return a drained or paused node to service
     Resume {
-        /// Its name
+        /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
         #[command(flatten)]
         options: WaitOptions,
     },
-    /// Vouch that a node is down and runs nothing: what it had is free at once
+    /// Confirm that a node is down, so that its groups can fail over immediately
     ///
-    /// For a node that is lost with something that nothing protects: make sure that it is powered off, or cut
-    /// from disks and networks, before. If it still runs, its groups may run twice. If an evicted node of
-    /// this name still holds groups, the command applies to that node, also after a new one has joined under the name.
+    /// Use this command when a lost node owns a group that no gate, watchdog or fence device protects. First make
+    /// sure that the node is powered off or disconnected from its disks and networks. If it is still running, its
+    /// groups may run on two nodes at once (split brain). If an evicted node of this name still holds groups, the
+    /// command applies to that node, even if a new node has joined under the same name.
     ConfirmDown {
-        /// Its name
+        /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
     },
     /// Test a fence device: drain its node, fence it, verify the reboot, and resume the node
     ///
-    /// Run it on another node than NODE. The node loses its power without a shutdown. A device that does not reboot the
-    /// node is distrusted, and a verified reboot restores the trust. The operation continues if this command is interrupted.
+    /// Run this command on a node other than NODE. The node loses power without a graceful shutdown. A device that
+    /// fails to reboot the node is marked as untrusted until a reboot is verified. The operation continues if this
+    /// command is interrupted.
     Fence {
-        /// Its name
+        /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
-        /// The file of the device to use, if not the node's first one
+        /// Configuration file of the fence device to test [default: the node's first device]
         #[arg(long, value_name = "FILE")]
         device: Option<model::AbsolutePath>,
-        /// How long the node may take to return
+        /// Maximum time to wait for the node to return
         #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = super::duration)]
         timeout: std::time::Duration,
     },
-    /// Remove a node from the cluster for good
+    /// Permanently remove a node from the cluster
     ///
-    /// From then on it can neither vote nor act, and its certificate is refused for ever. To come
-    /// back it needs an empty data directory and a new join token.
+    /// An evicted node can neither vote nor run groups, and its certificate is permanently rejected. To rejoin, it
+    /// needs an empty data directory and a new join token.
     Evict {
-        /// Its name
+        /// Node name
         #[arg(value_name = "NODE")]
         name: NodeName,
     },
@@ -143,16 +145,16 @@ async fn intend(
     if options.no_wait || verb != "drain" {
         return Ok(Exit::Done);
     }
-    let has = |group: &GroupShown| {
+    let is_on_node = |group: &GroupShown| {
         group.owner.as_deref().is_some_and(|owners| owners.split(", ").any(|owner| owner == name.as_str()))
     };
-    // What left has to have arrived.
-    let is_empty = |groups: &[GroupShown]| !groups.iter().any(|group| has(group) || group.state == "pending");
+    // Groups that left the node must also have finished starting elsewhere.
+    let is_drained = |groups: &[GroupShown]| !groups.iter().any(|group| is_on_node(group) || group.state == "pending");
     wait(
         context,
         &changed,
-        |group| has(group) || group.state == "pending",
-        is_empty,
+        |group| is_on_node(group) || group.state == "pending",
+        is_drained,
         &format!("steadfast node resume {name}"),
     )
     .await

@@ -1,16 +1,16 @@
-//! `steadfast notify`: the recipients of events.
+//! `steadfast notify`: tests the delivery of event notifications.
 
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::paint::clean;
 
-/// What to do with notifications.
+/// The `notify` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Send a test event from every node
     Test {
-        /// The name of the recipient in the declarative file
+        /// Name of the recipient in the cluster configuration
         name: model::HookName,
     },
 }

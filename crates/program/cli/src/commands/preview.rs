@@ -9,17 +9,17 @@ use crate::render::wrap;
 use api::verb::{VERBS, Verb};
 use api::{Intent, word};
 
-/// Say what a change would do, and print the command that makes it
+/// Preview the effect of an operation, and print the command that performs it
 ///
-/// Nothing is changed. The printed command has --if-revision, so it is refused if somebody else changes the cluster first.
+/// Nothing is changed. The printed command includes --if-revision, so it is rejected if the cluster is changed first.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The change, such as move, drain, confirm-down, evict, restart or maintenance-off
-    #[arg(value_parser = parse_verb)]
+    /// Operation to preview, such as move, drain, confirm-down, evict, restart or maintenance-off
+    #[arg(value_name = "OPERATION", value_parser = parse_verb)]
     verb: Verb,
-    /// The group, GROUP/RESOURCE or node
+    /// Group, GROUP/RESOURCE or node to which the operation applies
     subject: Option<String>,
-    /// The node to move to [default: the best one]
+    /// Target node of a move [default: the best node]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
     #[command(flatten)]
@@ -41,7 +41,7 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
         return Ok(Exit::Done);
     }
     if let Some(refusal) = &preview.refusal {
-        return Err(Failure::new(format!("it would be refused: {refusal}")).next("steadfast status"));
+        return Err(Failure::new(format!("the operation would be rejected: {refusal}")).next("steadfast status"));
     }
     let mut lines = vec![format!("{}. {}", preview.title, preview.meaning)];
     lines.extend(preview.groups.iter().map(|effect| format!("* {} {}", effect.group, effect.predicate())));

@@ -1,4 +1,4 @@
-//! `steadfast quorum`: the third vote of two nodes, and what to do when the majority is lost for good.
+//! `steadfast quorum`: the tiebreaker of a two-node cluster, and recovery from a permanent loss of the majority.
 
 use super::Format;
 use crate::context::Context;
@@ -7,41 +7,44 @@ use crate::failure::Failure;
 use api::{QuorumForce, ThirdVoteRequest};
 use model::NodeName;
 
-/// What to do about the quorum.
+/// The `quorum` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Give a directory, an object or a shared disk the third vote, so that of two nodes either can fail
+    /// Configure a tiebreaker, so that a two-node cluster survives the loss of either node
     ///
-    /// For those who have no third machine for `steadfast witness run`. Every node tries the place out first, and it is
-    /// measured against the cluster's profile. PLACE is a directory that all nodes mount from the same server
-    /// (dir:/mnt/nas/steadfast), an object in an S3-compatible store that keeps conditional writes
-    /// (s3:https://HOST/BUCKET/KEY?region=NAME), or an empty shared disk of its own that supports the SCSI command COMPARE
-    /// AND WRITE (disk:/dev/disk/by-id/...). If each node has a fence device, the devices can have the vote instead: fence.
+    /// Use this command if there is no third machine for `steadfast witness run`. Every node first tests the location,
+    /// and its latency is checked against the cluster's profile. LOCATION is one of the following. A file share
+    /// witness is a directory that all nodes mount from the same server (dir:/mnt/nas/steadfast). A cloud witness is
+    /// an object in an S3-compatible store that supports conditional writes (s3:https://HOST/BUCKET/KEY?region=NAME).
+    /// A disk witness is an empty, dedicated shared disk that supports the SCSI command COMPARE AND WRITE
+    /// (disk:/dev/disk/by-id/...). If each node has a fence device, `fence` uses those devices as the tiebreaker.
     Set {
-        /// The place
+        /// Location of the tiebreaker: dir:PATH, s3:URL, disk:DEVICE or fence
+        #[arg(value_name = "LOCATION")]
         place: String,
-        /// For an object: a file on every node, mode 0600, with the lines `access_key = …` and `secret_key = …`
+        /// For a cloud witness, a file on every node (mode 0600) with the lines `access_key = …` and `secret_key = …`
         #[arg(long, value_name = "FILE")]
         credentials: Option<String>,
     },
-    /// Show the place with the third vote, and whether it answers
+    /// Show the tiebreaker and whether it is responding
     Show(Format),
-    /// Take the third vote from its place
+    /// Remove the tiebreaker
     Clear,
-    /// Go on with the surviving nodes, because the majority is lost for good
+    /// Force quorum on the surviving nodes after a permanent loss of the majority
     ///
-    /// Only for disasters: changes that none but the lost nodes had are lost. Switch the lost nodes off, start all others,
-    /// and run this on one of them. If another survivor has newer changes, the command names it and changes nothing. The
-    /// lost nodes are evicted; if they start again, they have to join again. The witness, if it can be reached, contributes
-    /// what it has, and retires. Afterwards let new nodes and a new witness join.
+    /// Use this command only for disaster recovery: changes that were stored only on the lost nodes are lost. Power
+    /// off the lost nodes, start all other nodes, and run the command on one of them. If another survivor has newer
+    /// changes, the command names that node and changes nothing. The lost nodes are evicted and must join again if
+    /// they return. If the witness is reachable, it contributes its changes and is then retired. Afterwards, join new
+    /// nodes and a new witness.
     Force {
-        /// Every node that is lost for good and switched off
+        /// Comma-separated list of all nodes that are permanently lost and powered off
         #[arg(long, value_name = "NODES", value_delimiter = ',')]
         lost: Vec<NodeName>,
-        /// Those whose data directory will be wiped before they start again; asked for where no witness would stop them
+        /// Lost nodes whose data directories will be wiped before they restart; required if no witness would stop them
         #[arg(long, value_name = "NODES", value_delimiter = ',')]
         will_be_wiped: Vec<NodeName>,
-        /// Switch the lost nodes off by their fence devices, and leave them off; instead of --will-be-wiped
+        /// Power off the lost nodes with their fence devices and leave them off; an alternative to --will-be-wiped
         #[arg(long)]
         fence: bool,
     },
@@ -65,20 +68,20 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
 }
 
 async fn show(context: &mut Context<'_>, Format { json }: Format) -> Result<Exit, Failure> {
-    let shown = context.client()?.third_vote().await?;
+    let response = context.client()?.third_vote().await?;
     if json {
-        context.out.json(&shown)?;
+        context.out.json(&response)?;
         return Ok(Exit::Done);
     }
-    let Some(third) = shown else {
-        context.out.say("no place has a third vote; `steadfast status` shows a witness, if there is one");
+    let Some(tiebreaker) = response else {
+        context.out.say("no tiebreaker is configured; `steadfast status` shows the witness process, if any");
         return Ok(Exit::Done);
     };
-    let vote = if third.votes { "votes when it is needed" } else { "rests: its vote is not needed now" };
-    let answer = match (third.answered_in_ms, third.problem) {
-        (Some(ms), _) => format!("answered in {ms} ms"),
-        (None, problem) => format!("cannot be relied on: {}", problem.unwrap_or_default()),
+    let vote = if tiebreaker.votes { "votes when needed" } else { "idle (its vote is not currently needed)" };
+    let health = match (tiebreaker.answered_in_ms, tiebreaker.problem) {
+        (Some(ms), _) => format!("responded in {ms} ms"),
+        (None, problem) => format!("unreliable: {}", problem.unwrap_or_default()),
     };
-    context.out.say(&format!("{}: {vote}; {answer}", third.place));
+    context.out.say(&format!("{}: {vote}; {health}", tiebreaker.place));
     Ok(Exit::Done)
 }

@@ -1,4 +1,4 @@
-//! `steadfast repair`: nodes get back what was validated.
+//! `steadfast repair`: restores the baseline's files on the nodes.
 
 use super::rollout::{self, RolloutOptions};
 use crate::context::Context;
@@ -9,15 +9,15 @@ use crate::render::rollout as render;
 use api::RolloutRequest;
 use model::NodeName;
 
-/// Bring nodes back to what was validated, one after the other
+/// Restore nodes to the baseline, one at a time
 ///
-/// Each node in its turn: what runs there moves away, files are put in place, what goes on with the former ones is
-/// replaced, and a group is started there before the next node is touched. It never begins while somebody installs
-/// packages, and never takes a second node out of use. It goes on where it stood after whatever ends it: a leader, a
-/// daemon, the power. What is newer than what was validated stays.
+/// Each node is drained, its files are restored, processes that still use the old files are restarted, and a group
+/// is started on it before the next node is changed. A repair never starts during a package installation and never
+/// takes a second node out of service. It resumes after a leader change, a daemon restart or a power failure. Files
+/// that are newer than the baseline are kept.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only this node, which may be given several times [default: all that need it]
+    /// Repair only this node (can be repeated) [default: all nodes that need repair]
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<NodeName>,
     #[command(flatten)]
@@ -34,20 +34,20 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     begin(&request, &args.options, context).await
 }
 
-/// Begins a rollout, and follows it if so wanted.
+/// Starts a rollout and follows it, unless `--no-wait` or `--dry-run` is given.
 pub(crate) async fn begin(
     request: &RolloutRequest,
     options: &RolloutOptions,
     context: &mut Context<'_>,
 ) -> Result<Exit, Failure> {
-    let begun = context.client()?.rollout_start(request).await?;
+    let started = context.client()?.rollout_start(request).await?;
     let width = context.out.width();
-    context.out.say(&clean(&begun.text));
+    context.out.say(&clean(&started.text));
     if options.dry_run {
-        context.out.data(&render::nodes(&begun.nodes, width))?;
-        return Ok(if begun.nodes.is_empty() { Exit::Done } else { Exit::WouldChange });
+        context.out.data(&render::nodes(&started.nodes, width))?;
+        return Ok(if started.nodes.is_empty() { Exit::Done } else { Exit::WouldChange });
     }
-    match begun.id {
+    match started.id {
         Some(_) if !options.no_wait => rollout::follow(context).await,
         _ => Ok(Exit::Done),
     }

@@ -1,4 +1,4 @@
-//! `steadfast resource`: the resources of groups.
+//! `steadfast resource`: manages individual resources.
 
 use super::{Format, not_found};
 use crate::context::Context;
@@ -8,45 +8,45 @@ use crate::render::groups;
 use api::{GroupShown, ResourceShown, ResourceVerb};
 use serde::Serialize;
 
-/// What to do with resources.
+/// The `resource` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// List the resources of all groups
     List(Format),
     /// Show a resource
     Show {
-        /// Its name, or GROUP/RESOURCE where several groups have one of that name
+        /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]
         name: String,
         #[command(flatten)]
         format: Format,
     },
-    /// Initiate a failure, as if it had been noticed
+    /// Inject a resource failure, as if a health check had detected it
     Fail {
-        /// Its name, or GROUP/RESOURCE
+        /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]
         name: String,
     },
-    /// Forget the failures of a resource: it is tried again wherever it may be
+    /// Clear the failures of a resource, so that it is retried on all eligible nodes
     Clear {
-        /// Its name, or GROUP/RESOURCE
+        /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]
         name: String,
     },
-    /// Stop and start a resource, and what needs it, where it is
+    /// Restart a resource and its dependents on their current node
     Restart {
-        /// Its name, or GROUP/RESOURCE
+        /// Resource name, or GROUP/RESOURCE if the name is ambiguous
         #[arg(value_name = "RESOURCE")]
         name: String,
     },
 }
 
-/// A resource, and where it belongs.
+/// A resource with its group and owner.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub(crate) struct Placed<'a> {
-    /// Its group.
+    /// The name of the group.
     pub(crate) group: &'a str,
-    /// Who owns that.
+    /// The node that owns the group, or a comma-separated list for a clone.
     pub(crate) owner: Option<&'a str>,
     /// The resource.
     #[serde(flatten)]
@@ -82,27 +82,27 @@ async fn act(found: &Placed<'_>, verb: ResourceVerb, context: &mut Context<'_>) 
 }
 
 fn placed<'a>(groups: &'a [GroupShown]) -> Vec<Placed<'a>> {
-    let of = |group: &'a GroupShown| {
+    let entries_of = |group: &'a GroupShown| {
         let GroupShown { name, owner, resources, .. } = group;
         resources.iter().map(|resource| Placed { group: name, owner: owner.as_deref(), resource })
     };
-    groups.iter().flat_map(of).collect()
+    groups.iter().flat_map(entries_of).collect()
 }
 
 fn find<'a>(all: &'a [Placed<'a>], given: &str) -> Result<&'a Placed<'a>, Failure> {
-    let matches = |placed: &&Placed<'_>| match given.split_once('/') {
-        Some((group, name)) => placed.group == group && placed.resource.name == name,
-        None => placed.resource.name == given,
+    let matches = |entry: &&Placed<'_>| match given.split_once('/') {
+        Some((group, name)) => entry.group == group && entry.resource.name == name,
+        None => entry.resource.name == given,
     };
     let found: Vec<_> = all.iter().filter(matches).collect();
     match found[..] {
-        [one] => Ok(one),
+        [only] => Ok(only),
         [] => {
-            let names = all.iter().map(|placed| placed.resource.name.as_str());
+            let names = all.iter().map(|entry| entry.resource.name.as_str());
             Err(not_found("resource", given, names, "steadfast resource list"))
         }
         [first, ..] => {
-            let groups: Vec<_> = found.iter().map(|placed| placed.group).collect();
+            let groups: Vec<_> = found.iter().map(|entry| entry.group).collect();
             Err(Failure::new(format!(
                 "several groups have a resource named `{given}`: {}",
                 groups.join(", ")
@@ -120,13 +120,13 @@ mod tests {
     #[test]
     fn a_resource_is_found_by_its_name_and_by_its_group_where_that_is_not_enough() {
         let mut groups = samples::three_nodes().groups;
-        let one = groups.clone();
-        assert_eq!(find(&placed(&one), "ip").unwrap().group, "web");
+        let single = groups.clone();
+        assert_eq!(find(&placed(&single), "ip").unwrap().group, "web");
         groups.push(GroupShown { name: "mail".to_owned(), ..groups[0].clone() });
         let several = find(&placed(&groups), "ip").unwrap_err().render();
         assert!(several.contains("web, mail") && several.contains("web/ip"), "{several}");
         assert_eq!(find(&placed(&groups), "mail/ip").unwrap().group, "mail");
-        let missing = find(&placed(&one), "sit").unwrap_err().render();
+        let missing = find(&placed(&single), "sit").unwrap_err().render();
         assert!(missing.contains("did you mean `site`?"), "{missing}");
     }
 }

@@ -1,4 +1,4 @@
-//! `steadfast rollout`: beginning one, looking at it, pausing, resuming and aborting it; and following one to its end.
+//! `steadfast rollout`: starts, shows, follows, pauses, resumes and aborts rollouts.
 
 use super::bundle::install;
 use super::{Format, duration};
@@ -11,47 +11,47 @@ use api::RolloutShown;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Between two looks.
+/// The interval between status requests.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// So long no node may answer: the one that is asked may be the one that is serviced.
+/// The time for which failed requests are retried. The connected node may be the one that is being updated.
 const SILENT_MAX: Duration = Duration::from_secs(120);
 
-/// What to do with the rollout that is under way.
+/// The `rollout` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Bring what is in a bundle to all nodes: the same as `steadfast bundle install`
+    /// Install a bundle on all nodes; the same as `steadfast bundle install`
     Start(install::Args),
-    /// Show how far the rollout is, or how the last one ended
+    /// Show the progress of the current rollout, or the result of the last one
     Status {
-        /// Go on showing it until it is over
+        /// Keep showing progress until the rollout ends
         #[arg(long, conflicts_with = "json")]
         follow: bool,
         #[command(flatten)]
         format: Format,
     },
-    /// Finish the node whose turn it is, and begin no other
+    /// Pause the rollout after the current node is finished
     Pause,
-    /// Go on; a node that failed is tried again
+    /// Resume the rollout, and retry a node that failed
     Resume {
-        /// Do not wait until it is over
+        /// Do not wait for the rollout to finish
         #[arg(long)]
         no_wait: bool,
     },
-    /// End it; the node whose turn it is gets back what it had
+    /// Abort the rollout and restore the previous files on the current node
     Abort,
 }
 
-/// How a rollout is begun.
+/// The options for starting a rollout.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct RolloutOptions {
-    /// For how long each node is watched before the next one begins
+    /// Time to observe each node before continuing with the next
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
     pub(crate) soak: Duration,
-    /// Do not wait until it is over
+    /// Do not wait for the rollout to finish
     #[arg(long, conflicts_with = "dry_run")]
     pub(crate) no_wait: bool,
-    /// Only say which nodes would be brought to what, in which order; exit code 3 if there are any
+    /// Show which nodes would change, and in what order, without changing them; exit with code 3 if there are any
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -66,7 +66,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             match (format.json, rollout) {
                 (true, rollout) => context.out.json(&rollout)?,
                 (false, Some(rollout)) => context.out.data(&render::show(&rollout, width))?,
-                (false, None) => context.out.say("there was no rollout yet"),
+                (false, None) => context.out.say("no rollout has been started yet"),
             }
         }
         Command::Pause => control("pause", context).await?,
@@ -87,35 +87,35 @@ async fn control(verb: &str, context: &mut Context<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Says what happens until the rollout is over.
+/// Prints progress until the rollout ends.
 pub(crate) async fn follow(context: &mut Context<'_>) -> Result<Exit, Failure> {
     let client = context.client()?;
-    let (mut said, mut heard) = (String::new(), Instant::now());
+    let (mut last_line, mut last_response) = (String::new(), Instant::now());
     loop {
-        let asked = tokio::select! {
+        let response = tokio::select! {
             rollout = client.rollout() => rollout,
             _ = tokio::signal::ctrl_c() => {
-                context.out.say("not waited for any more; it goes on. To end it: `steadfast rollout abort`");
+                context.out.say("interrupted; the rollout continues. To abort: `steadfast rollout abort`");
                 return Ok(Exit::Failed);
             }
         };
-        match asked {
+        match response {
             Ok(Some(rollout)) => {
-                heard = Instant::now();
+                last_response = Instant::now();
                 let line = render::line(&rollout);
-                if line != said {
+                if line != last_line {
                     context.out.say(&line);
-                    said = line;
+                    last_line = line;
                 }
                 if let Some(end) = end(&rollout) {
                     for remark in &rollout.remarks {
-                        context.out.say(&format!("left to do: {}", clean(remark)));
+                        context.out.say(&format!("action required: {}", clean(remark)));
                     }
                     return end;
                 }
             }
             Ok(None) => return Ok(Exit::Done),
-            Err(error) if heard.elapsed() > SILENT_MAX => return Err(error.into()),
+            Err(error) if last_response.elapsed() > SILENT_MAX => return Err(error.into()),
             Err(_) => {}
         }
         sleep(LOOK).await;
@@ -123,12 +123,12 @@ pub(crate) async fn follow(context: &mut Context<'_>) -> Result<Exit, Failure> {
 }
 
 fn end(rollout: &RolloutShown) -> Option<Result<Exit, Failure>> {
-    let reason = || clean(rollout.reason.as_deref().unwrap_or("nobody says why"));
+    let reason = || clean(rollout.reason.as_deref().unwrap_or("no reason was recorded"));
     match rollout.state.as_str() {
         "finished" => Some(Ok(Exit::Done)),
         "aborted" => Some(Err(Failure::new(format!("rollout {} was aborted", rollout.id)).because(reason()))),
         "failed" => {
-            Some(Err(Failure::new(format!("rollout {} stopped; no other node is touched", rollout.id))
+            Some(Err(Failure::new(format!("rollout {} stopped; no further nodes will be changed", rollout.id))
                 .because(reason())
                 .next("steadfast rollout resume")))
         }

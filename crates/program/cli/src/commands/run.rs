@@ -1,17 +1,17 @@
-//! `steadfast run`: handed over to the daemon.
+//! `steadfast run`: the arguments that are passed to the daemon.
 
 use crate::context::config_path;
 use crate::settings::{self, Global};
 use std::path::PathBuf;
 
-/// What the daemon is told by the command line.
+/// The command-line arguments of the daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunArgs {
-    /// The node's own file.
+    /// The path of the node configuration.
     pub config: PathBuf,
 }
 
-/// What to hand over.
+/// Resolves the daemon's arguments from the global options and the environment.
 pub(crate) fn hand_over(global: &Global) -> RunArgs {
     RunArgs { config: config_path(global, &settings::from_process) }
 }

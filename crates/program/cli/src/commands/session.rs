@@ -7,12 +7,12 @@ use crate::failure::Failure;
 use crate::paint::clean;
 use crate::table::table;
 
-/// What to do with sessions.
+/// The `session` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// List the sign-ins whose sessions may still be open
+    /// List the sessions that may still be active
     List(Format),
-    /// Sign all browsers out
+    /// End all sessions, which signs out every browser
     EndAll,
 }
 
@@ -24,7 +24,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             let sessions = client.sessions().await?;
             let rows = sessions
                 .iter()
-                .map(|it| [&it.user, &it.from, &it.node, &it.began].map(|text| clean(text)).to_vec());
+                .map(|session| [&session.user, &session.from, &session.node, &session.began].map(|text| clean(text)).to_vec());
             context.out.data(&table(&["USER", "FROM", "NODE", "SINCE"], rows.collect(), width))?;
         }
         Command::EndAll => {

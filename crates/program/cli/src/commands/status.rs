@@ -1,4 +1,4 @@
-//! `steadfast status`: the cluster as the asked node knows it.
+//! `steadfast status`: shows the cluster as the connected node sees it.
 
 use super::{Format, watch};
 use crate::context::Context;
@@ -6,12 +6,12 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::render::status::status;
 
-/// Show the cluster as this node knows it, also without quorum
+/// Show the cluster status as this node sees it; works without quorum
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
     format: Format,
-    /// Show it again whenever it changes, until interrupted; with --json, a line for each change
+    /// Refresh the status on every change until interrupted; with --json, print one line per change
     #[arg(long)]
     watch: bool,
 }

@@ -10,20 +10,20 @@ use api::{TokenRequest, TokenShown};
 use model::NodeName;
 use std::time::Duration;
 
-/// What to do with tokens.
+/// The `token` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Make a join token: the only thing on standard output
+    /// Create a join token
     ///
-    /// It is good for one node and shown this once.
+    /// The token is valid for one node and is shown only once. Nothing else is printed on standard output.
     Create {
-        /// The only node that may use it; without this, its first user binds it
+        /// Restrict the token to this node [default: the first node that uses it]
         #[arg(long, value_name = "NODE")]
         node: Option<NodeName>,
-        /// For how long it is good: 1s to 7d [default: 1h]
+        /// Validity period, from 1s to 7d [default: 1h]
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         ttl: Option<Duration>,
-        /// Admit a witness, and nothing else: its machine never holds what would admit a node
+        /// Create a token that admits only a witness, so that the witness machine never holds a token for a node
         #[arg(long)]
         witness: bool,
     },
@@ -37,14 +37,14 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Create { node, ttl, witness } => {
             let ttl_s = ttl.map(|ttl| ttl.as_secs());
             let request = TokenRequest { node: node.clone().map(Into::into), ttl_s, witness };
-            let made = client.token_create(&request).await?;
-            context.out.data(&format!("{}\n", made.token))?;
-            let one = if witness { "one witness" } else { "one node" };
-            let node = node.map_or_else(|| one.to_owned(), |node| node.to_string());
-            let running = if witness { "`steadfast witness run`" } else { "its daemon" };
-            let until = &made.expires;
-            context.out.say(&format!("good for {node} until {until}; there, with {running} running:"));
-            context.out.say(&format!("  steadfast join {} --token -", made.address));
+            let created = client.token_create(&request).await?;
+            context.out.data(&format!("{}\n", created.token))?;
+            let any_holder = if witness { "one witness" } else { "one node" };
+            let node = node.map_or_else(|| any_holder.to_owned(), |node| node.to_string());
+            let process = if witness { "`steadfast witness run`" } else { "the daemon" };
+            let until = &created.expires;
+            context.out.say(&format!("valid for {node} until {until}; start {process} there, then run:"));
+            context.out.say(&format!("  steadfast join {} --token -", created.address));
         }
         Command::List(Format { json: true }) => context.out.json(&client.token_list().await?)?,
         Command::List(_) => {
@@ -69,5 +69,5 @@ fn listed(tokens: &[TokenShown], width: Option<u16>) -> String {
         let node = token.node.clone().unwrap_or_else(|| any.to_owned());
         [&token.id, &node, &state, &token.expires, &token.by].map(|text| clean(text)).to_vec()
     };
-    table(&["TOKEN", "NODE", "STATE", "EXPIRES", "MADE BY"], tokens.iter().map(row).collect(), width)
+    table(&["TOKEN", "NODE", "STATE", "EXPIRES", "CREATED BY"], tokens.iter().map(row).collect(), width)
 }

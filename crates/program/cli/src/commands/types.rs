@@ -1,4 +1,4 @@
-//! `steadfast type`: resource types, and the nodes that have them.
+//! `steadfast type`: resource types and their availability on each node.
 
 mod test;
 
@@ -13,16 +13,16 @@ use api::client::{Client, ClientError};
 use api::{ProblemKind, Silent};
 use model::TypeName;
 
-/// What to do with resource types.
+/// The `type` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// List the resource types, and the nodes on which each can be used
+    /// List the resource types and the nodes on which each is available
     ///
-    /// With --json every type describes itself, for which each agent is run: that takes some seconds.
+    /// With --json, the output includes the metadata of every type. This runs each agent and takes several seconds.
     List(Format),
-    /// Show a resource type: where it can be used and why not elsewhere, and its parameters
+    /// Show the parameters of a resource type and its availability on each node
     Show {
-        /// Its name
+        /// Resource type name
         #[arg(value_name = "TYPE")]
         name: TypeName,
         #[command(flatten)]
@@ -46,34 +46,34 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         }
         Command::Show { name, format } => {
             let client = context.client()?;
-            let shown = match client.resource_type(&name).await {
-                Ok(shown) => shown,
+            let info = match client.resource_type(&name).await {
+                Ok(info) => info,
                 Err(error) => return Err(with_nearest(&client, &name, error).await),
             };
             if format.json {
-                context.out.json(&shown)?;
+                context.out.json(&info)?;
             } else {
-                context.out.data(&types::show(&shown, width))?;
+                context.out.data(&types::show(&info, width))?;
             }
         }
     }
     Ok(Exit::Done)
 }
 
-/// Says whose types are not known.
+/// Prints a warning for each node whose resource types are unknown.
 fn name_silent(silent: &[Silent], out: &mut Out) {
     for Silent { node, reason } in silent {
-        let text = format!("{node} did not answer, what it can run is not known: {reason}");
+        let text = format!("the resource types of {node} are unknown because it did not respond: {reason}");
         out.say(&format!("{} {}", tone("warning:", Tone::Doubt), clean(&text)));
     }
 }
 
-/// A name that nobody knows is probably mistyped.
+/// Converts `error`, and suggests a similar name if no node knows the type.
 async fn with_nearest(client: &Client, name: &TypeName, error: ClientError) -> Failure {
     let is_unknown = matches!(&error, ClientError::Problem(why) if why.kind == ProblemKind::NotFound);
     match client.types(false).await {
         Ok(known) if is_unknown && known.silent.is_empty() => {
-            let names = known.types.iter().map(|shown| shown.name.as_str());
+            let names = known.types.iter().map(|info| info.name.as_str());
             not_found("resource type", name.as_str(), names, "steadfast type list")
         }
         _ => error.into(),

@@ -1,4 +1,4 @@
-//! `steadfast status --watch`: the status, again and again.
+//! `steadfast status --watch`: refreshes the status continuously.
 
 use super::Format;
 use crate::exit::Exit;
@@ -9,33 +9,33 @@ use api::Status;
 use api::client::{Client, ClientError};
 use std::time::Duration;
 
-/// How often to ask. A person sees a change within a second, and a node answers a thousand such
-/// watchers without effort.
+/// The interval between status requests. A change is visible within a second, and a node easily serves a
+/// thousand watchers at this rate.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Moves a terminal's cursor home and clears everything below (ECMA-48, CUP and ED).
 const CLEAR: &str = "\u{1b}[H\u{1b}[J";
 
-/// Shows the status whenever it changes, until interrupted. A node that does not answer at the
-/// start is a failure; one that stops answering later is what a watcher wants to see.
+/// Shows the status whenever it changes, until interrupted. A failure of the first request is an error; later
+/// connection errors are displayed and retried.
 pub(crate) async fn run(client: &Client, format: Format, out: &mut Out) -> Result<Exit, Failure> {
     let mut shown = None;
     loop {
         match client.status().await {
             Ok(status) => {
-                let essence = Some(essence(&status));
-                if out.is_terminal() || shown != essence {
+                let key = Some(essence(&status));
+                if out.is_terminal() || shown != key {
                     show(&status, format, out)?;
-                    shown = essence;
+                    shown = key;
                 }
             }
             Err(error) if shown.is_none() => return Err(error.into()),
             Err(error @ (ClientError::Problem(_) | ClientError::Foreign { .. })) => return Err(error.into()),
             Err(error) => {
-                let essence = Some(error.to_string());
-                if shown != essence {
+                let key = Some(error.to_string());
+                if shown != key {
                     out.fail(&error.into());
-                    shown = essence;
+                    shown = key;
                 }
             }
         }
@@ -52,12 +52,12 @@ fn show(status_now: &Status, format: Format, out: &mut Out) -> Result<(), Failur
     out.data(&text)
 }
 
-/// The status without what changes by itself from one second to the next.
+/// Serializes the status without the fields that change with time alone, for change detection.
 fn essence(status: &Status) -> String {
     let mut status = status.clone();
     status.as_of.clear();
     status.database.free_bytes = None;
-    // The sentence counts seconds ("last seen 12 s ago"); what it says is in the other fields.
+    // The text counts seconds ("last seen 12 s ago"), and the other fields carry the same information.
     status.standing.text.clear();
     for node in &mut status.nodes {
         node.last_seen_ms = None;

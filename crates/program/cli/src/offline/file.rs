@@ -1,4 +1,4 @@
-//! The declarative file, read and checked as `apply` does it.
+//! Parses and validates a cluster configuration in the same way as `apply`.
 
 use crate::failure::Failure;
 use crate::files;
@@ -6,38 +6,38 @@ use crate::render::apply::places;
 use declaration::{Diagnostic, Parsed, Severity};
 use std::path::Path;
 
-/// A file, and what is told of it.
+/// A parsed cluster configuration.
 pub(super) struct Declared {
-    /// How it is called in messages.
+    /// The file name for use in messages.
     pub(super) name: String,
-    /// What it says.
+    /// The parsed contents, with warnings.
     pub(super) parsed: Parsed,
 }
 
-/// Reads it.
+/// Reads and validates the cluster configuration at `path`.
 pub(super) fn read(path: &Path) -> Result<Declared, Failure> {
     let (text, name) = files::read_declaration(path)?;
     let mut parsed = declaration::parse(&text).map_err(|found| refused(&name, &found))?;
-    // Without a node nobody can say what its agents take, but a misspelt name is known.
+    // Agent parameters cannot be validated without a node, but misspelled names can still be detected.
     let found = declaration::check_agents_unasked(&parsed);
-    if found.iter().any(|one| one.severity == Severity::Error) {
+    if found.iter().any(|diagnostic| diagnostic.severity == Severity::Error) {
         return Err(refused(&name, &found));
     }
     parsed.warnings.extend(found);
     Ok(Declared { name, parsed })
 }
 
-/// A failure that lists the errors of the file.
+/// Builds an error that lists the error diagnostics in `found`.
 pub(super) fn refused(name: &str, found: &[Diagnostic]) -> Failure {
-    let wrong: Vec<_> = found.iter().filter(|one| one.severity == Severity::Error).map(shown).collect();
-    let mistakes = match wrong.len() {
-        1 => "1 mistake".to_owned(),
-        several => format!("{several} mistakes"),
+    let errors: Vec<_> = found.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).map(shown).collect();
+    let count = match errors.len() {
+        1 => "1 error".to_owned(),
+        several => format!("{several} errors"),
     };
-    Failure::new(format!("{name} has {mistakes}; nothing was planned")).places(places(name, &wrong))
+    Failure::new(format!("{name} has {count}; nothing was planned")).places(places(name, &errors))
 }
 
-/// A remark as it is printed.
+/// Converts a diagnostic to the API type that the renderer takes.
 pub(super) fn shown(found: &Diagnostic) -> api::Diagnostic {
     let Diagnostic { line, column, length, message, suggestion, source_line, .. } = found.clone();
     api::Diagnostic { line, column, length, message, suggestion, source_line }

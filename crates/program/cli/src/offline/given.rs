@@ -1,4 +1,4 @@
-//! Options that select the cluster, and the moment, that a question is about.
+//! The options that select the cluster state and the time to plan for.
 
 use super::moment::When;
 use model::NodeName;
@@ -6,49 +6,49 @@ use planner::hypothesis::Hypothesis;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// A cluster: the one that a node belongs to, now or when a plan was made; or one described by files.
+/// Selects a live cluster (now or at an earlier plan), or a cluster described by files.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Given {
-    /// Plan from this declarative file, without asking any node; `-` reads standard input. With --at:
-    /// from it, in place of the file that was in force
+    /// Plan from this cluster configuration (`-` for standard input) without contacting a node. With --at, use it
+    /// instead of the configuration that was active at the time
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// The cluster's nodes, in the order of joining, separated by commas; with --state, nodes beside its
-    /// own. Without either: the nodes that the file names
+    /// Comma-separated list of nodes in join order; with --state, nodes to add to those in the status
+    /// [default: the nodes in the status, or else those named in the configuration]
     #[arg(long, value_name = "NODES", value_delimiter = ',', requires = "file", conflicts_with = "at")]
     pub(crate) nodes: Vec<NodeName>,
-    /// How the cluster is: what `steadfast status --json` printed; `-` reads standard input. Without it
-    /// nothing runs yet
-    #[arg(long, value_name = "STATUS", requires = "file", conflicts_with = "at")]
+    /// Read the cluster state from the saved output of `steadfast status --json` (`-` for standard input). Without
+    /// this option, nothing is running initially
+    #[arg(long, value_name = "FILE", requires = "file", conflicts_with = "at")]
     pub(crate) state: Option<PathBuf>,
-    /// Suppose that this happens: node:N=down (or drained, paused, up), resource:GROUP/NAME=failed,
-    /// type:TYPE@NODE=broken, network:N=down, domain:NAME=down. Several happen together. With --file and without --state, they
-    /// happen to a cluster where everything runs as the file says
-    #[arg(long = "if", value_name = "WHAT")]
+    /// Simulate a condition: node:NODE=down (or drained, paused, up), resource:GROUP/NAME=failed,
+    /// type:TYPE@NODE=broken, network:NETWORK=down or domain:NAME=down. Repeat the option for simultaneous
+    /// conditions. With --file and no --state, they apply to a cluster in which everything is running as configured
+    #[arg(long = "if", value_name = "CONDITION")]
     pub(crate) suppose: Vec<Hypothesis>,
-    /// When it is, for rules and windows of hours: 2026-11-22T14:00 in this machine's time zone,
-    /// 2026-11-22T14:00:00Z, or now. Default: when what is known was so, else now
+    /// Evaluate rules and time windows at this time: 2026-11-22T14:00 (local time), 2026-11-22T14:00:00Z or now
+    /// [default: the time of the cluster state, or else now]
     #[arg(long, value_name = "TIME")]
     pub(crate) at_time: Option<When>,
-    /// As the cluster was when this plan was made: a number that `steadfast plan --history` lists, such
-    /// as n1:17; without a node, of the node that answers
+    /// Use the cluster state at an earlier plan from `steadfast plan --history`, such as n1:17. A number without a
+    /// node refers to the connected node
     #[arg(long, value_name = "PLAN")]
     pub(crate) at: Option<PlanNumber>,
 }
 
 impl Given {
-    /// Whether any of the options is given.
+    /// Returns whether any of the options is set.
     pub(crate) fn is_anything(&self) -> bool {
         self.file.is_some() || self.at.is_some() || self.at_time.is_some() || !self.suppose.is_empty()
     }
 }
 
-/// A plan that was made, by its number.
+/// Identifies an earlier plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PlanNumber {
-    /// The node that made it.
+    /// The node that made the plan; `None` for the connected node.
     pub(crate) node: Option<NodeName>,
-    /// Its number there.
+    /// The plan's sequence number on that node.
     pub(crate) seq: u64,
 }
 
@@ -57,8 +57,8 @@ impl FromStr for PlanNumber {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (node, seq) = text.rsplit_once(':').map_or((None, text), |(node, seq)| (Some(node), seq));
-        let wrong = || "expected a plan's number, such as 17 or n1:17".to_owned();
-        let node = node.map(|node| node.parse().map_err(|_| wrong())).transpose()?;
-        Ok(Self { node, seq: seq.parse().map_err(|_| wrong())? })
+        let invalid = || "expected a plan number, such as 17 or n1:17".to_owned();
+        let node = node.map(|node| node.parse().map_err(|_| invalid())).transpose()?;
+        Ok(Self { node, seq: seq.parse().map_err(|_| invalid())? })
     }
 }

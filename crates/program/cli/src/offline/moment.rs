@@ -1,21 +1,21 @@
-//! A moment, with what the calendar of this machine says of it.
+//! Converts a point in time to the local calendar.
 //!
-//! Hours and days in a declarative file are local time. The machine's zone is read by `jiff`, in this
-//! process; where it cannot be read, it is UTC, and that is said.
+//! Hours and days in a cluster configuration are in local time. `jiff` reads the system time zone in this process.
+//! If the zone cannot be read, UTC is used and a note is printed.
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use planner::Now;
 use std::str::FromStr;
 
-/// A moment as it is written on the command line.
+/// A time as given on the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum When {
-    /// The present.
+    /// The current time.
     Now,
-    /// A moment anywhere in the world.
+    /// An absolute timestamp.
     At(Timestamp),
-    /// What a clock on the wall here shows.
+    /// A date and time in the local time zone.
     Here(jiff::civil::DateTime),
 }
 
@@ -33,23 +33,23 @@ impl FromStr for When {
             Self::Here(at) => at.year(),
             Self::Now => 1970,
         };
-        // The last year would end in the next one, in some time zone.
+        // Year 9999 is excluded because it would overflow into year 10000 in some time zones.
         let known = (1970..9999).contains(&year);
         known.then_some(read).ok_or_else(|| "expected a year from 1970 to 9998".to_owned())
     }
 }
 
-/// This machine's time zone; none if it cannot be found out.
+/// Returns the system time zone, or `None` if it cannot be determined.
 pub(super) fn zone() -> Option<TimeZone> {
     TimeZone::try_system().ok().filter(|zone| !zone.is_unknown())
 }
 
-/// What the planner has to know of a moment.
+/// Converts `when` to the planner's time in `zone`. Returns `None` if it is out of range.
 pub(super) fn now(when: When, zone: &TimeZone) -> Option<Now> {
     let at: Zoned = match when {
         When::Now => Timestamp::now().to_zoned(zone.clone()),
         When::At(at) => at.to_zoned(zone.clone()),
-        // An hour that the clocks skip is taken as the one after it, one that they repeat as the first.
+        // A time in a daylight saving gap resolves to the following hour, and a repeated time to its first occurrence.
         When::Here(at) => at.to_zoned(zone.clone()).ok()?,
     };
     let unix_ms = u64::try_from(at.timestamp().as_millisecond()).ok()?;

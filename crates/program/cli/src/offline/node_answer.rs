@@ -1,4 +1,4 @@
-//! The planner's input as a node answered it: what is known now, or what was when a plan was made.
+//! Builds the planner input from a node's response: the current state, or the state at an earlier plan.
 
 use super::file::{self, Declared};
 use super::given::Given;
@@ -9,16 +9,16 @@ use crate::render::apply::warnings;
 use api::{PlanInputs, PlanMade};
 use planner::Step;
 
-/// Of what a node answered, with what the options say beside it.
-pub(super) fn question(given: &Given, inputs: PlanInputs) -> Result<Question, Failure> {
+/// Combines a node's response with the command-line options.
+pub(super) fn question(options: &Given, inputs: PlanInputs) -> Result<Question, Failure> {
     let PlanInputs { made, node, leads, revision, spec, mut view, steps, remarks: mut notes } = inputs;
     if view.nodes.is_empty() {
-        return Err(Failure::new(format!("{node} belongs to no cluster, so there is nothing to plan"))
-            .next("steadfast plan --file FILE, which plans without a cluster"));
+        return Err(Failure::new(format!("{node} does not belong to a cluster, so there is nothing to plan"))
+            .next("steadfast plan --file FILE, to plan without a cluster"));
     }
     let mut remarks = String::new();
-    let is_replay = made.is_some() && given.file.is_none() && given.at_time.is_none();
-    let spec = match &given.file {
+    let is_replay = made.is_some() && options.file.is_none() && options.at_time.is_none();
+    let spec = match &options.file {
         None => spec,
         Some(path) => {
             let Declared { name, parsed } = file::read(path)?;
@@ -27,30 +27,30 @@ pub(super) fn question(given: &Given, inputs: PlanInputs) -> Result<Question, Fa
             parsed.spec
         }
     };
-    if let Some(when) = given.at_time {
+    if let Some(when) = options.at_time {
         view.now = here(when, &mut notes)?;
     }
     if let Some(made) = made.as_ref().filter(|_| is_replay) {
         notes.extend(decides_otherwise(made, &steps, &planner::plan(&spec, &view).steps));
     }
-    suppose(&given.suppose, &spec, &mut view)?;
+    suppose(&options.suppose, &spec, &mut view)?;
     let start = Start::Known(match &made {
-        None if leads => format!("the cluster at revision {revision}, as {node}, its leader, knows it"),
+        None if leads => format!("the cluster at revision {revision}, as seen by the leader {node}"),
         None => {
-            notes.push(format!("no leader is in reach of {node}: as long as that is so, nothing is done"));
-            format!("the cluster at revision {revision}, as {node} knows it")
+            notes.push(format!("{node} cannot reach a leader; no action is taken until it can"));
+            format!("the cluster at revision {revision}, as seen by {node}")
         }
         Some(made) => {
             let PlanMade { seq, node, time, cause, .. } = made;
-            let file = if given.file.is_some() { ", with another file" } else { "" };
-            format!("the cluster as it was at plan {node}:{seq} ({time}), made because {cause}{file}")
+            let file = if options.file.is_some() { ", with a different configuration" } else { "" };
+            format!("the cluster at plan {node}:{seq} ({time}; trigger: {cause}){file}")
         }
     });
     remarks.push_str(&noted(&notes));
-    Ok(Question { spec, view, start, suppose: given.suppose.clone(), remarks })
+    Ok(Question { spec, view, start, suppose: options.suppose.clone(), remarks })
 }
 
-/// The same input gives the same plan, unless another version planned.
+/// Describes the first step in which a replay differs. Planning is deterministic, so only another version can differ.
 fn decides_otherwise(made: &PlanMade, then: &[String], now: &[Step]) -> Option<String> {
     let now: Vec<String> = now.iter().map(Step::in_short).collect();
     if now == then {
@@ -58,9 +58,9 @@ fn decides_otherwise(made: &PlanMade, then: &[String], now: &[Step]) -> Option<S
     }
     let first =
         then.iter().zip(&now).position(|(then, now)| then != now).unwrap_or(then.len().min(now.len()));
-    let step = |steps: &[String]| steps.get(first).cloned().unwrap_or_else(|| "nothing more".to_owned());
+    let step = |steps: &[String]| steps.get(first).cloned().unwrap_or_else(|| "no step".to_owned());
     Some(format!(
-        "version {} planned otherwise then: step {first} was `{}`, and is `{}` here",
+        "version {} produced a different plan: step {first} was `{}` and is now `{}`",
         made.version,
         step(then),
         step(&now)

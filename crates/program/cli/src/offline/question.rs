@@ -1,4 +1,4 @@
-//! The planner's input, made of files and options, or of what a node answers.
+//! The scenario to plan for, built from files and options or from a node's response.
 
 use super::file::{self, Declared};
 use super::given::Given;
@@ -22,71 +22,71 @@ use planner::{NodeView, Now, Standing, View};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The longest status that is read: 20,000 resources take about 4 MiB.
+/// The maximum size of a saved status. 20,000 resources take about 4 MiB.
 const STATUS_BYTES_MAX: u64 = 64 << 20;
 
-/// The question: the planner's input, with remarks.
+/// The planner input, with a description of its origin and any warnings.
 #[derive(Debug)]
 pub(crate) struct Question {
-    /// What the file says.
+    /// The cluster configuration.
     pub(crate) spec: ClusterSpec,
-    /// What is known, with what is supposed.
+    /// The cluster state with the hypotheses applied.
     pub(crate) view: View,
-    /// What is known before anything is supposed.
+    /// The origin of the state before the hypotheses.
     pub(crate) start: Start,
-    /// What is supposed.
+    /// The hypotheses from `--if`.
     pub(crate) suppose: Vec<Hypothesis>,
-    /// What is doubtful but allowed, for standard error.
+    /// Rendered warnings and notes for standard error.
     pub(crate) remarks: String,
 }
 
 /// The description of the state before any hypothesis.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// Nothing runs.
+    /// Nothing is running.
     Nothing,
-    /// Everything runs as the file says.
+    /// Everything is running as configured.
     Settled,
-    /// It is as a status says.
+    /// The state comes from a saved status.
     Status,
-    /// It is, or was, as a node knew it: in words.
+    /// The state comes from a node; the string describes it.
     Known(String),
 }
 
 impl Question {
-    /// Asks a node, or reads files, as the options say.
-    pub(crate) async fn ask(given: &Given, context: &Context<'_>) -> Result<Self, Failure> {
-        if given.file.is_some() && given.at.is_none() {
-            return Self::read(given);
+    /// Loads the scenario from a node or from files, depending on the options.
+    pub(crate) async fn ask(options: &Given, context: &Context<'_>) -> Result<Self, Failure> {
+        if options.file.is_some() && options.at.is_none() {
+            return Self::read(options);
         }
-        let at = given.at.as_ref();
+        let at = options.at.as_ref();
         let node = at.and_then(|at| at.node.as_ref()).map(ToString::to_string);
         let query = PlanInputsQuery { at: at.map(|at| at.seq), node };
-        node_answer::question(given, context.client()?.plan_inputs(&query).await?)
+        node_answer::question(options, context.client()?.plan_inputs(&query).await?)
     }
 
-    /// Reads everything that is given.
-    pub(crate) fn read(given: &Given) -> Result<Self, Failure> {
-        let file = given.file.as_deref().ok_or_else(|| Failure::usage("--file names no file"))?;
-        if file.as_os_str() == "-" && given.state.as_ref().is_some_and(|state| state.as_os_str() == "-") {
+    /// Loads the scenario from files, without contacting a node.
+    pub(crate) fn read(options: &Given) -> Result<Self, Failure> {
+        let file = options.file.as_deref().ok_or_else(|| Failure::usage("--file is required"))?;
+        if file.as_os_str() == "-" && options.state.as_ref().is_some_and(|state| state.as_os_str() == "-") {
             return Err(Failure::usage("`--file -` and `--state -` cannot both read standard input"));
         }
-        twice(&given.nodes)?;
+        twice(&options.nodes)?;
         let Declared { name, parsed } = file::read(file)?;
-        let snapshot = given.state.as_deref().map(status).transpose()?;
+        let snapshot = options.state.as_deref().map(status).transpose()?;
         let mut remarks = warnings(&name, &parsed.warnings.iter().map(file::shown).collect::<Vec<_>>());
         let mut notes = Vec::new();
-        let now = now(given, snapshot.as_ref(), &mut notes)?;
-        let (mut view, told) =
+        let now = now(options, snapshot.as_ref(), &mut notes)?;
+        let (mut view, status_notes) =
             snapshot.as_ref().map(|status| status.view(&parsed.spec, now.unix_ms)).unwrap_or_default();
-        notes.extend(told);
+        notes.extend(status_notes);
         view.now = now;
-        let is_named = snapshot.is_some() || !given.nodes.is_empty();
-        add_nodes(&mut view, if is_named { given.nodes.iter().collect() } else { parsed.nodes() });
+        let has_node_list = snapshot.is_some() || !options.nodes.is_empty();
+        add_nodes(&mut view, if has_node_list { options.nodes.iter().collect() } else { parsed.nodes() });
         if view.nodes.is_empty() {
-            return Err(nobody(&name, is_named));
+            return Err(nobody(&name, has_node_list));
         }
-        if is_named {
+        if has_node_list {
             remarks.push_str(&against(
                 &name,
                 &parsed,
@@ -95,39 +95,39 @@ impl Question {
             )?);
         }
         let mut start = if snapshot.is_some() { Start::Status } else { Start::Nothing };
-        if start == Start::Nothing && !given.suppose.is_empty() {
+        if start == Start::Nothing && !options.suppose.is_empty() {
             start = Start::Settled;
             view = fully_settled(&parsed.spec, view);
         }
-        suppose(&given.suppose, &parsed.spec, &mut view)?;
+        suppose(&options.suppose, &parsed.spec, &mut view)?;
         remarks.push_str(&noted(&notes));
-        Ok(Self { spec: parsed.spec, view, start, suppose: given.suppose.clone(), remarks })
+        Ok(Self { spec: parsed.spec, view, start, suppose: options.suppose.clone(), remarks })
     }
 
-    /// The same, when all that is to be done is done; of files, if nothing runs yet.
+    /// Advances the view until all pending steps are complete. A saved status or an already settled view is unchanged.
     pub(crate) fn settled(mut self) -> Self {
         match &mut self.start {
             Start::Nothing => self.start = Start::Settled,
-            Start::Known(words) => words.push_str(", when all that is to be done is done"),
+            Start::Known(description) => description.push_str(", after all pending steps"),
             Start::Settled | Start::Status => return self,
         }
         self.view = fully_settled(&self.spec, self.view);
         self
     }
 
-    /// The group of this name.
+    /// Finds a group by name, or returns an error with a suggestion.
     pub(crate) fn group(&self, name: &str) -> Result<&GroupSpec, Failure> {
         let names: Vec<&str> = self.spec.groups.iter().map(|group| group.name.as_str()).collect();
         let found = self.spec.groups.iter().find(|group| group.name.as_str() == name);
         found.ok_or_else(|| {
-            let whose = if matches!(self.start, Start::Known(_)) { "cluster" } else { "file" };
-            let failure = Failure::new(format!("the {whose} has no group named `{name}`"));
+            let source = if matches!(self.start, Start::Known(_)) { "cluster" } else { "file" };
+            let failure = Failure::new(format!("the {source} has no group named `{name}`"));
             with_nearest(failure, name, names.iter().copied()).because(exist("groups", &names))
         })
     }
 }
 
-/// Notes, one on a line.
+/// Formats notes, one per line.
 pub(super) fn noted(notes: &[String]) -> String {
     notes.iter().map(|note| format!("note: {}\n", crate::paint::clean(note))).collect()
 }
@@ -149,13 +149,13 @@ fn twice(nodes: &[NodeName]) -> Result<(), Failure> {
     }
 }
 
-/// When it is: what the command line says, else when the status was made, else the present.
-fn now(given: &Given, snapshot: Option<&Snapshot>, notes: &mut Vec<String>) -> Result<Now, Failure> {
+/// Returns the time to plan for: `--at-time`, else the time of the saved status, else the current time.
+fn now(options: &Given, snapshot: Option<&Snapshot>, notes: &mut Vec<String>) -> Result<Now, Failure> {
     let of_status = snapshot.and_then(|status| status.as_of.as_deref());
-    let when = match (given.at_time, of_status) {
+    let when = match (options.at_time, of_status) {
         (Some(when), _) => when,
         (None, Some(text)) => text.parse::<jiff::Timestamp>().map(When::At).unwrap_or_else(|_| {
-            notes.push(format!("`{text}`, when the status was made, is no time: taken as now"));
+            notes.push(format!("the status has an invalid timestamp `{text}`; using the current time"));
             When::Now
         }),
         (None, None) => When::Now,
@@ -163,14 +163,14 @@ fn now(given: &Given, snapshot: Option<&Snapshot>, notes: &mut Vec<String>) -> R
     here(when, notes)
 }
 
-/// A moment, by the calendar of this machine.
+/// Converts `when` to the planner's time in the local time zone.
 pub(super) fn here(when: When, notes: &mut Vec<String>) -> Result<Now, Failure> {
     let zone = moment::zone();
     if zone.is_none() {
-        notes.push("this machine's time zone cannot be read: hours and days are those of UTC".to_owned());
+        notes.push("cannot read the local time zone; using UTC for hours and days".to_owned());
     }
     moment::now(when, &zone.unwrap_or(TimeZone::UTC))
-        .ok_or_else(|| Failure::usage("the time is outside the years that are known, 1970 to 9998"))
+        .ok_or_else(|| Failure::usage("the time is outside the supported range of years, 1970 to 9998"))
 }
 
 fn add_nodes(view: &mut View, names: Vec<&NodeName>) {
@@ -179,16 +179,16 @@ fn add_nodes(view: &mut View, names: Vec<&NodeName>) {
     view.nodes.extend(names.into_iter().filter(|name| !known.contains(*name)).map(node));
 }
 
-fn nobody(name: &str, is_named: bool) -> Failure {
-    if is_named {
-        return Failure::new("the status has no nodes, and nothing can run without one")
-            .next("the same command with --nodes n1,n2");
+fn nobody(name: &str, has_node_list: bool) -> Failure {
+    if has_node_list {
+        return Failure::new("the status has no nodes; at least one is required")
+            .next("run the command again with --nodes n1,n2");
     }
-    Failure::usage(format!("{name} names no nodes, and nothing can run without one"))
-        .next("the same command with --nodes n1,n2")
+    Failure::usage(format!("{name} names no nodes; at least one is required"))
+        .next("run the command again with --nodes n1,n2")
 }
 
-/// The file, held against the nodes and the cluster that there are.
+/// Validates the configuration against the cluster's name and nodes. Returns the rendered warnings.
 pub(super) fn against(
     name: &str,
     parsed: &declaration::Parsed,
@@ -198,7 +198,7 @@ pub(super) fn against(
     let cluster: Option<ClusterName> = cluster.and_then(|name| name.parse().ok());
     let members: Vec<NodeName> = view.nodes.iter().map(|node| node.name.clone()).collect();
     let found = declaration::check_against(parsed, cluster.as_ref().unwrap_or(&parsed.cluster), &members);
-    if found.iter().any(|one| one.severity == Severity::Error) {
+    if found.iter().any(|diagnostic| diagnostic.severity == Severity::Error) {
         return Err(file::refused(name, &found));
     }
     Ok(warnings(name, &found.iter().map(file::shown).collect::<Vec<_>>()))

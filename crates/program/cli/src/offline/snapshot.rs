@@ -1,9 +1,8 @@
-//! What `status --json` printed, read as the planner's view.
+//! Converts the saved output of `status --json` to the planner's view.
 //!
-//! Strict in one thing, its nodes: without them it is no status. Everything else may be missing (the
-//! planner's defaults hold then) or unknown (it is left out), because the file may come from an older or
-//! a newer version, and because whoever replays a case cuts out what is secret. What cannot be understood
-//! is told, never guessed.
+//! Only `nodes` is required. Missing fields take the planner's defaults and unknown fields are ignored, because the
+//! file may come from an older or newer version, or may have had secrets removed. Values that cannot be interpreted
+//! are reported in notes rather than guessed.
 
 use crate::failure::Failure;
 use model::desired::{ClusterSpec, GroupSpec};
@@ -14,13 +13,13 @@ use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// A status, as far as planning needs it.
+/// The fields of a status that planning needs.
 #[derive(Debug, Deserialize)]
 pub(super) struct Snapshot {
     /// The cluster's name.
     #[serde(default)]
     pub(super) cluster: Option<String>,
-    /// When it was made.
+    /// The time at which the status was taken.
     #[serde(default)]
     pub(super) as_of: Option<String>,
     nodes: Vec<Node>,
@@ -58,7 +57,7 @@ struct Node {
     networks: Vec<OnNetwork>,
 }
 
-/// Where a node is on a network. They have no names: the first of each node are the same one.
+/// A node's address on a network. Networks have no names, and are matched between nodes by position.
 #[derive(Debug, Deserialize)]
 struct OnNetwork {
     address: String,
@@ -83,7 +82,7 @@ struct Group {
     name: String,
     #[serde(default)]
     state: Option<String>,
-    /// Of a clone several, the primary first.
+    /// A clone has several owners, with the primary first.
     #[serde(default, deserialize_with = "owners")]
     owner: Vec<NodeName>,
     #[serde(default)]
@@ -99,23 +98,23 @@ struct Resource {
     state: Option<String>,
 }
 
-/// `n1`, or `n1, n2`.
+/// Deserializes `n1` or `n1, n2` as a list of nodes.
 fn owners<'de, D: Deserializer<'de>>(given: D) -> Result<Vec<NodeName>, D::Error> {
     let text = Option::<String>::deserialize(given)?.unwrap_or_default();
     let names = text.split(", ").filter(|name| !name.is_empty());
     names.map(|name| name.parse().map_err(D::Error::custom)).collect()
 }
 
-/// Reads one; `name` is how the file is called.
+/// Parses a status. `name` is the file name for use in messages.
 pub(super) fn read(text: &str, name: &str) -> Result<Snapshot, Failure> {
-    let wrong = || {
-        Failure::new(format!("{name} is not what `steadfast status --json` prints"))
+    let invalid = || {
+        Failure::new(format!("{name} is not valid output of `steadfast status --json`"))
             .next("steadfast status --json > state.json, on a node")
     };
     let snapshot: Snapshot = serde_json::from_slice(text.as_bytes()).map_err(|error| {
         let place = format!(" at line {} column {}", error.line(), error.column());
         let why = error.to_string();
-        wrong().because(format!(
+        invalid().because(format!(
             "{name}:{}:{}: {}",
             error.line(),
             error.column(),
@@ -123,12 +122,12 @@ pub(super) fn read(text: &str, name: &str) -> Result<Snapshot, Failure> {
         ))
     })?;
     let mut nodes = BTreeSet::new();
-    if let Some(twice) = snapshot.nodes.iter().find(|node| !nodes.insert(&node.name)) {
-        return Err(wrong().because(format!("it has two nodes named `{}`", twice.name)));
+    if let Some(duplicate) = snapshot.nodes.iter().find(|node| !nodes.insert(&node.name)) {
+        return Err(invalid().because(format!("the status has two nodes named `{}`", duplicate.name)));
     }
     let mut groups = BTreeSet::new();
-    if let Some(twice) = snapshot.groups.iter().find(|group| !groups.insert(&group.name)) {
-        return Err(wrong().because(format!("it has two groups named `{}`", twice.name)));
+    if let Some(duplicate) = snapshot.groups.iter().find(|group| !groups.insert(&group.name)) {
+        return Err(invalid().because(format!("the status has two groups named `{}`", duplicate.name)));
     }
     Ok(snapshot)
 }
@@ -152,14 +151,14 @@ fn resource_states(
             Some(known) => {
                 states.insert(known.name.clone(), state(resource.state.as_deref(), &path, notes));
             }
-            None => notes.push(format!("resource `{path}` is not in the file: it is left out")),
+            None => notes.push(format!("resource `{path}` is not in the file and is ignored")),
         }
     }
     states
 }
 
 impl Snapshot {
-    /// What is known, at the moment `as_of_ms`, with a sentence for everything that was not understood.
+    /// Builds the view at time `as_of_ms`, with a note for each value that could not be interpreted.
     pub(super) fn view(&self, spec: &ClusterSpec, as_of_ms: u64) -> (View, Vec<String>) {
         let mut notes = Vec::new();
         let nodes = self.nodes.iter().map(|node| NodeView {
@@ -168,7 +167,7 @@ impl Snapshot {
                 .not_ready
                 .iter()
                 .chain(&node.lowered)
-                .flat_map(|one| not_ready(one, spec))
+                .flat_map(|entry| not_ready(entry, spec))
                 .collect(),
             attributes: node.attributes.clone(),
             networks: networks(node),
@@ -179,7 +178,7 @@ impl Snapshot {
         for group in &self.groups {
             let name = group.name.parse::<GroupName>().ok().filter(|name| spec.group(name).is_some());
             let Some(name) = name else {
-                let what = format!("group `{}` is not in the file: it is left out of the plan", group.name);
+                let what = format!("group `{}` is not in the file and is ignored", group.name);
                 notes.push(what);
                 continue;
             };
@@ -190,7 +189,7 @@ impl Snapshot {
         (View { nodes, groups, only_voter, witness: self.witness(), ..View::default() }, notes)
     }
 
-    /// The networks of the witness, if it is there.
+    /// Returns the witness's address by network, or an empty map unless the witness is up.
     fn witness(&self) -> BTreeMap<String, IpAddr> {
         let shown = self.quorum.witness.as_deref().filter(|shown| shown.contains(": up"));
         let endpoint = shown.and_then(|shown| shown.split_once(" at ")?.1.split_once(": ")?.0.parse().ok());
@@ -212,9 +211,9 @@ impl Snapshot {
         // A status of the first release names no roles: there the first owner is the primary.
         let has_primary = spec.group(name).is_some_and(GroupSpec::has_primaries)
             && resources.values().all(|state| state.serves());
-        let copies = group.owner.iter().enumerate().map(|(place, owner)| {
+        let copies = group.owner.iter().enumerate().map(|(index, owner)| {
             let primary =
-                has_primary && group.primaries.as_ref().map_or(place == 0, |all| all.contains(owner));
+                has_primary && group.primaries.as_ref().map_or(index == 0, |all| all.contains(owner));
             CopyView {
                 node: owner.clone(),
                 owned: true,
@@ -230,7 +229,7 @@ impl Snapshot {
         GroupView { copies: copies.collect(), ..GroupView::default() }
     }
 
-    /// When others may have what a node runs.
+    /// Returns when another node may take over the groups of `owner`, based on its remaining lease.
     fn takeover(&self, owner: &NodeName, as_of_ms: u64) -> Takeover {
         let node = self.nodes.iter().find(|node| node.name == *owner);
         let lease_ms = node.and_then(|node| node.lease_remaining_ms).filter(|lease_ms| *lease_ms > 0);
@@ -248,13 +247,13 @@ fn standing(node: &Node, notes: &mut Vec<String>) -> Standing {
         Some("maintenance") => Standing::Maintenance,
         Some("isolated") => Standing::Isolated,
         Some(other) => {
-            notes.push(format!("node {}: state `{other}` is not known here: taken as down", node.name));
+            notes.push(format!("node {} has unknown state `{other}`; treating it as down", node.name));
             Standing::Down
         }
     }
 }
 
-/// The node's addresses, by the number of each network. One that cannot be read is on none.
+/// Returns the node's addresses by network number. An address that cannot be parsed is skipped.
 fn networks(node: &Node) -> BTreeMap<String, IpAddr> {
     let address = |text: &str| {
         let endpoint = text.parse::<SocketAddr>().map(|endpoint| endpoint.ip());
@@ -262,11 +261,11 @@ fn networks(node: &Node) -> BTreeMap<String, IpAddr> {
     };
     let numbered = node.networks.iter().zip(1..);
     numbered
-        .filter_map(|(one, number): (_, u32)| Some((number.to_string(), address(&one.address)?)))
+        .filter_map(|(entry, number): (_, u32)| Some((number.to_string(), address(&entry.address)?)))
         .collect()
 }
 
-/// The words that `status` has for resources, and those of which it may tell more one day.
+/// Parses a resource state, including states that `status` may report in a future version.
 fn state(word: Option<&str>, what: &str, notes: &mut Vec<String>) -> State {
     match word {
         None | Some("offline") => State::Offline,
@@ -278,7 +277,7 @@ fn state(word: Option<&str>, what: &str, notes: &mut Vec<String>) -> State {
         Some("stop_failed" | "stop-failed") => State::StopFailed,
         Some("unknown") => State::Unknown,
         Some(other) => {
-            notes.push(format!("{what}: state `{other}` is not known here: taken as unknown"));
+            notes.push(format!("{what} has unrecognized state `{other}`; treating it as unknown"));
             State::Unknown
         }
     }
@@ -292,19 +291,19 @@ fn degree(shown: api::Degree) -> Degree {
     }
 }
 
-/// The status names a resource by its name, and mostly its group too; the planner always both.
-fn not_ready(one: &Unready, spec: &ClusterSpec) -> Vec<NotReady> {
-    let Ok(kind) = one.kind.parse::<model::TypeName>() else { return Vec::new() };
-    let degree = degree(one.degree);
-    let of = |resource| NotReady { kind: kind.clone(), resource, reason: one.reason.clone(), degree };
-    let Some(name) = &one.resource else { return vec![of(None)] };
-    if let Some(group) = &one.group {
-        return vec![of(Some(format!("{group}/{name}")))];
+/// Converts a not-ready entry. The planner always needs `GROUP/RESOURCE`, but a status may omit the group.
+fn not_ready(entry: &Unready, spec: &ClusterSpec) -> Vec<NotReady> {
+    let Ok(kind) = entry.kind.parse::<model::TypeName>() else { return Vec::new() };
+    let degree = degree(entry.degree);
+    let not_ready_for = |resource| NotReady { kind: kind.clone(), resource, reason: entry.reason.clone(), degree };
+    let Some(name) = &entry.resource else { return vec![not_ready_for(None)] };
+    if let Some(group) = &entry.group {
+        return vec![not_ready_for(Some(format!("{group}/{name}")))];
     }
     let named = spec.groups.iter().flat_map(|group| {
-        let path = |of: &model::desired::ResourceSpec| format!("{}/{}", group.name, of.name);
-        group.resources.iter().map(move |of| (of, path(of)))
+        let path = |resource: &model::desired::ResourceSpec| format!("{}/{}", group.name, resource.name);
+        group.resources.iter().map(move |resource| (resource, path(resource)))
     });
-    let meant = named.filter(|(of, path)| of.kind == kind && (of.name.as_str() == name || path == name));
-    meant.map(|(_, path)| of(Some(path))).collect()
+    let matching = named.filter(|(resource, path)| resource.kind == kind && (resource.name.as_str() == name || path == name));
+    matching.map(|(_, path)| not_ready_for(Some(path))).collect()
 }

@@ -1,7 +1,7 @@
 //! Checks hypotheses (`--if`) against the cluster.
 //!
-//! A name that there is not, or a node that is to be in two states at once, is a mistake of whoever asks,
-//! and is told with the nearest name and with what exists. The planner itself would take some of them.
+//! An unknown name, or two different states for one node, is a user error, although the planner would accept some
+//! of these. An unknown name is reported with the closest match and the list of valid names.
 
 use crate::commands::with_nearest;
 use crate::failure::Failure;
@@ -11,72 +11,72 @@ use planner::View;
 use planner::hypothesis::Hypothesis;
 use std::collections::BTreeMap;
 
-/// How many names are listed of what exists. More than a screen of them helps nobody.
+/// The maximum number of valid names that an error lists: about one screenful.
 const NAMES_MAX: usize = 24;
 
-/// Applies all of them to a view.
+/// Validates all hypotheses and applies them to `view`.
 pub(super) fn suppose(all: &[Hypothesis], spec: &ClusterSpec, view: &mut View) -> Result<(), Failure> {
     contradiction(all)?;
-    for one in all {
-        check_subject(one, spec, view)?;
-        one.apply(spec, view).map_err(|error| wrong(one).because(error))?;
+    for hypothesis in all {
+        check_subject(hypothesis, spec, view)?;
+        hypothesis.apply(spec, view).map_err(|error| wrong(hypothesis).because(error))?;
     }
     Ok(())
 }
 
-fn wrong(one: &Hypothesis) -> Failure {
-    Failure::new(format!("`--if {one}` speaks of what there is not"))
+fn wrong(hypothesis: &Hypothesis) -> Failure {
+    Failure::new(format!("`--if {hypothesis}` refers to something that does not exist"))
 }
 
 fn contradiction(all: &[Hypothesis]) -> Result<(), Failure> {
     let mut nodes: BTreeMap<&NodeName, &Hypothesis> = BTreeMap::new();
-    for one in all {
-        let Hypothesis::Node(name, _) = one else { continue };
-        if let Some(other) = nodes.insert(name, one).filter(|other| *other != one) {
-            let what = format!("`--if {other}` and `--if {one}` cannot both be");
-            return Err(Failure::usage(what).because("a node is in one state at a time"));
+    for hypothesis in all {
+        let Hypothesis::Node(name, _) = hypothesis else { continue };
+        if let Some(other) = nodes.insert(name, hypothesis).filter(|other| *other != hypothesis) {
+            let what = format!("`--if {other}` conflicts with `--if {hypothesis}`");
+            return Err(Failure::usage(what).because("a node can be in only one state at a time"));
         }
     }
     Ok(())
 }
 
-fn check_subject(one: &Hypothesis, spec: &ClusterSpec, view: &View) -> Result<(), Failure> {
+fn check_subject(hypothesis: &Hypothesis, spec: &ClusterSpec, view: &View) -> Result<(), Failure> {
     let nodes = || view.nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>();
-    match one {
-        Hypothesis::Node(node, _) => among(one, "node", "nodes", node.as_str(), nodes()),
+    match hypothesis {
+        Hypothesis::Node(node, _) => among(hypothesis, "node", "nodes", node.as_str(), nodes()),
         Hypothesis::Resource(Some(group), resource) => {
-            let groups = spec.groups.iter().map(|one| one.name.as_str()).collect();
-            among(one, "group", "groups", group.as_str(), groups)?;
+            let groups = spec.groups.iter().map(|group| group.name.as_str()).collect();
+            among(hypothesis, "group", "groups", group.as_str(), groups)?;
             let resources = spec.group(group).into_iter().flat_map(|group| &group.resources);
-            let resources = resources.map(|one| one.name.as_str()).collect();
-            let what = format!("resource in group `{group}`");
-            among(one, &what, "resources of it", resource.as_str(), resources)
+            let resources = resources.map(|resource| resource.name.as_str()).collect();
+            let what = format!("resource in group `{group}` named");
+            among(hypothesis, &what, "resources in the group", resource.as_str(), resources)
         }
         Hypothesis::Resource(None, resource) => {
             let resources = spec.groups.iter().flat_map(|group| &group.resources);
-            let resources = resources.map(|one| one.name.as_str()).collect();
-            among(one, "resource", "resources", resource.as_str(), resources)
+            let resources = resources.map(|resource| resource.name.as_str()).collect();
+            among(hypothesis, "resource", "resources", resource.as_str(), resources)
         }
-        // It is said by its name or by an address: the planner looks for both, and tells what there is.
+        // A network is given by name or by address. The planner resolves both and lists the valid networks on error.
         Hypothesis::Network(_) => Ok(()),
         Hypothesis::Domain(domain) => {
             let domains = spec.nodes.iter().filter_map(|node| node.failure_domain.as_ref());
             let domains = domains.map(|domain| domain.as_str()).collect();
-            among(one, "failure domain", "failure domains", domain.as_str(), domains)
+            among(hypothesis, "failure domain", "failure domains", domain.as_str(), domains)
         }
         Hypothesis::Type(kind, node) => {
-            among(one, "node", "nodes", node.as_str(), nodes())?;
+            among(hypothesis, "node", "nodes", node.as_str(), nodes())?;
             let kinds = spec.groups.iter().flat_map(|group| &group.resources);
-            let kinds = kinds.map(|one| one.kind.as_str()).collect();
-            among(one, "resource of type", "types in use", kind.as_str(), kinds)
+            let kinds = kinds.map(|resource| resource.kind.as_str()).collect();
+            among(hypothesis, "resource of type", "types in use", kind.as_str(), kinds)
         }
     }
 }
 
 fn among(
-    one: &Hypothesis,
+    hypothesis: &Hypothesis,
     what: &str,
-    several: &str,
+    plural: &str,
     given: &str,
     mut names: Vec<&str>,
 ) -> Result<(), Failure> {
@@ -85,18 +85,18 @@ fn among(
     }
     let mut seen = std::collections::BTreeSet::new();
     names.retain(|name| seen.insert(*name));
-    let failure = wrong(one).because(format!("there is no {what} `{given}`"));
-    Err(with_nearest(failure, given, names.iter().copied()).because(exist(several, &names)))
+    let failure = wrong(hypothesis).because(format!("there is no {what} `{given}`"));
+    Err(with_nearest(failure, given, names.iter().copied()).because(exist(plural, &names)))
 }
 
-/// `the nodes are: n1, n2`.
-pub(super) fn exist(several: &str, names: &[&str]) -> String {
+/// Lists the valid names, as in `nodes: n1, n2`.
+pub(super) fn exist(plural: &str, names: &[&str]) -> String {
     match names.len() {
-        0 => format!("there are no {several}"),
-        1..=NAMES_MAX => format!("the {several}: {}", names.join(", ")),
+        0 => format!("there are no {plural}"),
+        1..=NAMES_MAX => format!("{plural}: {}", names.join(", ")),
         more => {
             let listed = names[..NAMES_MAX].join(", ");
-            format!("the {several}: {listed}, and {} more", more - NAMES_MAX)
+            format!("{plural}: {listed}, and {} more", more - NAMES_MAX)
         }
     }
 }

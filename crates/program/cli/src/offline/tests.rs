@@ -1,4 +1,4 @@
-//! Planning from files, as a person and as a script see it. `tests/golden/plan_*` at 80 columns.
+//! Tests of planning from files, as text and as JSON. The golden files `tests/golden/plan_*` are 80 columns wide.
 
 use super::{Given, Question};
 use crate::args::{Cli, Command};
@@ -14,12 +14,12 @@ use planner::answer::{Answer, Explained};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// A shop: a database with a replica, a web site that needs it, and a batch job for nights.
+/// A shop: a database with a replica, a web site that depends on it, and a nightly batch job.
 const SHOP: &str = include_str!("../../tests/offline/shop.toml");
-/// The same, running, after n2 was lost.
+/// The status of that cluster after n2 was lost.
 const STATUS: &str = include_str!("../../tests/offline/status.json");
 
-/// A folder with both.
+/// A temporary directory with both files.
 struct Fixture {
     dir: tempfile::TempDir,
 }
@@ -38,7 +38,7 @@ impl Fixture {
         path
     }
 
-    /// What is asked by these words after `steadfast`.
+    /// Loads the scenario for a command line, given without the leading `steadfast`.
     fn ask(&self, line: &str) -> Result<Question, Failure> {
         Question::read(&self.given(line).unwrap())
     }
@@ -58,36 +58,36 @@ impl Fixture {
         })
     }
 
-    /// What is said of a question that is refused, and the exit code.
+    /// Returns the exit code and the message for a command line that is rejected.
     fn refused(&self, line: &str) -> (Exit, String) {
         let failure = self.ask(line).unwrap_err();
-        let folder = format!("{}/", self.dir.path().display());
-        (failure.exit(), paint(&failure.render(), false).replace(&folder, ""))
+        let prefix = format!("{}/", self.dir.path().display());
+        (failure.exit(), paint(&failure.render(), false).replace(&prefix, ""))
     }
 }
 
-fn check_plan(name: &str, question: &Question) {
-    check_screen(name, &render::plan::plans(question, &plans(question), Some(80)));
+fn check_plan(name: &str, scenario: &Question) {
+    check_screen(name, &render::plan::plans(scenario, &plans(scenario), Some(80)));
 }
 
 #[test]
 fn a_file_is_tried_before_there_is_a_cluster() {
     let fixture = Fixture::new();
     check_plan("plan_first.txt", &fixture.ask("plan --file shop.toml --at-time 2026-11-22T14:00").unwrap());
-    let question = fixture
+    let scenario = fixture
         .ask("plan --file shop.toml --nodes n1,n2,n3,n4 --if node:n1=down --if type:dummy@n3=broken")
         .unwrap();
-    assert_eq!(question.suppose.len(), 2);
-    let question = fixture.ask("plan --file shop.toml --if node:n1=down --at-time 2026-11-22T14:00").unwrap();
-    check_plan("plan_if.txt", &question);
+    assert_eq!(scenario.suppose.len(), 2);
+    let scenario = fixture.ask("plan --file shop.toml --if node:n1=down --at-time 2026-11-22T14:00").unwrap();
+    check_plan("plan_if.txt", &scenario);
 }
 
 #[test]
 fn a_case_is_replayed_from_what_status_printed() {
     let fixture = Fixture::new();
-    let question = fixture.ask("plan --file shop.toml --state status.json").unwrap();
-    assert_eq!(question.view.now.unix_ms, 1_795_372_200_000, "as of the status");
-    // The hour that is shown is local: said here, it is the same in every time zone.
+    let scenario = fixture.ask("plan --file shop.toml --state status.json").unwrap();
+    assert_eq!(scenario.view.now.unix_ms, 1_795_372_200_000, "as of the status");
+    // The displayed hour is local time, so pass a local time to get the same output in every time zone.
     let line = "plan --file shop.toml --state status.json --at-time 2026-11-22T18:30";
     check_plan("plan_state.txt", &fixture.ask(line).unwrap());
 }
@@ -95,32 +95,32 @@ fn a_case_is_replayed_from_what_status_printed() {
 #[test]
 fn a_group_is_explained_with_every_node() {
     let fixture = Fixture::new();
-    let question =
+    let scenario =
         fixture.ask("explain web --file shop.toml --state status.json --at-time 2026-11-22T18:30").unwrap();
-    let plan = planner::plan(&question.spec, &question.view);
-    let name = question.group("web").unwrap().name.clone();
-    let report = planner::explain(&question.spec, &question.view, &name).unwrap();
-    check_screen("plan_explain.txt", &render::plan::explained(&question, &report, &plan, Some(80)));
-    let shown = serde_json::to_value(Explained::new(question.group("web").unwrap(), &report, &plan)).unwrap();
-    assert_eq!(shown["group"], "web");
-    assert_eq!(shown["considered"].as_array().unwrap().len(), 3, "{shown:#}");
-    assert!(shown["steps"].as_array().unwrap().iter().all(|step| step["group"] == "web"), "{shown:#}");
-    let failure = question.group("wbe").unwrap_err();
+    let plan = planner::plan(&scenario.spec, &scenario.view);
+    let name = scenario.group("web").unwrap().name.clone();
+    let report = planner::explain(&scenario.spec, &scenario.view, &name).unwrap();
+    check_screen("plan_explain.txt", &render::plan::explained(&scenario, &report, &plan, Some(80)));
+    let output = serde_json::to_value(Explained::new(scenario.group("web").unwrap(), &report, &plan)).unwrap();
+    assert_eq!(output["group"], "web");
+    assert_eq!(output["considered"].as_array().unwrap().len(), 3, "{output:#}");
+    assert!(output["steps"].as_array().unwrap().iter().all(|step| step["group"] == "web"), "{output:#}");
+    let failure = scenario.group("wbe").unwrap_err();
     assert_eq!(
         paint(&failure.render(), false),
-        "error: the file has no group named `wbe`\n  did you mean `web`?\n  the groups: db, web, batch\n"
+        "error: the file has no group named `wbe`\n  did you mean `web`?\n  groups: db, web, batch\n"
     );
 }
 
 #[test]
 fn check_tells_every_failure_that_leaves_a_group_down() {
     let fixture = Fixture::new();
-    let question = fixture.ask("check --file shop.toml --at-time 2026-11-22T14:00").unwrap().settled();
-    let found = find(&question, false, &mut |_, _| {});
-    check_screen("check.txt", &render::check::check(&question, &found, Some(80)));
-    let found = find(&question, true, &mut |_, _| {});
+    let scenario = fixture.ask("check --file shop.toml --at-time 2026-11-22T14:00").unwrap().settled();
+    let found = find(&scenario, false, &mut |_, _| {});
+    check_screen("check.txt", &render::check::check(&scenario, &found, Some(80)));
+    let found = find(&scenario, true, &mut |_, _| {});
     assert_eq!(found.pairs_tried, found.tried * (found.tried - 1) / 2);
-    check_screen("check_pairs.txt", &render::check::check(&question, &found, Some(80)));
+    check_screen("check_pairs.txt", &render::check::check(&scenario, &found, Some(80)));
 }
 
 #[test]
@@ -137,41 +137,41 @@ fn networks_of_a_status_are_let_fail_too() {
     });
     fixture.write("networks.json", &status.to_string());
     let line = "check --file shop.toml --state networks.json --at-time 2026-11-22T14:00";
-    let question = fixture.ask(line).unwrap().settled();
-    let mut found = find(&question, false, &mut |_, _| {});
+    let scenario = fixture.ask(line).unwrap().settled();
+    let mut found = find(&scenario, false, &mut |_, _| {});
     found.losses.retain(|loss| loss.leaves.is_some());
-    check_screen("check_networks.txt", &render::check::check(&question, &found, Some(80)));
+    check_screen("check_networks.txt", &render::check::check(&scenario, &found, Some(80)));
     let refused = fixture.refused("plan --file shop.toml --state networks.json --if network:3=down");
     assert!(refused.1.contains("there is no network `3`; there are: 1, 2"), "{}", refused.1);
-    let question =
+    let scenario =
         fixture.ask("plan --file shop.toml --state networks.json --if network:10.1.0.2=down").unwrap();
-    assert!(question.view.nodes.iter().all(|node| !node.networks.contains_key("2")));
+    assert!(scenario.view.nodes.iter().all(|node| !node.networks.contains_key("2")));
 }
 
 #[test]
 fn the_json_of_a_plan_is_what_scripts_rely_on() {
     let fixture = Fixture::new();
-    let question = fixture.ask("plan --file shop.toml --nodes n1,n2,n3").unwrap();
-    let plans = plans(&question);
-    let shown = serde_json::to_value(Answer::new(&question.spec, &plans).unwrap()).unwrap();
+    let scenario = fixture.ask("plan --file shop.toml --nodes n1,n2,n3").unwrap();
+    let plans = plans(&scenario);
+    let output = serde_json::to_value(Answer::new(&scenario.spec, &plans).unwrap()).unwrap();
     let text = |value: &Value| value.is_string();
     for group in ["db", "web", "batch"] {
-        let placed = &shown["placement"][group];
+        let placed = &output["placement"][group];
         assert!(text(&placed["node"]) && text(&placed["role"]) && text(&placed["reason"]), "{placed:#}");
     }
-    assert_eq!(shown["resources"]["web/ip"]["node"], shown["placement"]["web"]["node"]);
-    assert_eq!(shown["resources"]["web/ip"]["role"], "online");
-    let steps = shown["steps"].as_array().unwrap();
+    assert_eq!(output["resources"]["web/ip"]["node"], output["placement"]["web"]["node"]);
+    assert_eq!(output["resources"]["web/ip"]["role"], "online");
+    let steps = output["steps"].as_array().unwrap();
     for (place, step) in steps.iter().enumerate() {
         assert_eq!(step["id"], place);
         assert!(["action", "group", "node", "reason"].iter().all(|key| text(&step[key])), "{step:#}");
         assert!(step["resource"].is_string() || step["resource"].is_null(), "{step:#}");
         assert!(step["after"].as_array().unwrap().iter().all(|id| id.as_u64().unwrap() < place as u64));
     }
-    assert!(shown.get("then").is_none(), "one plan is enough: {shown:#}");
+    assert!(output.get("then").is_none(), "one plan is enough: {output:#}");
 }
 
-/// A replicated database, and what needs its primary.
+/// A replicated database and a group that depends on its primary.
 const REPLICATED: &str = r#"
 [cluster]
 name = "c"
@@ -195,54 +195,54 @@ type = "dummy"
 fn a_primary_is_promoted_by_the_plan_after_the_first() {
     let fixture = Fixture::new();
     fixture.write("pg.toml", REPLICATED);
-    let question = fixture.ask("plan --file pg.toml --nodes n1,n2,n3").unwrap();
-    check_plan("plan_primary.txt", &question);
-    let plans = plans(&question);
-    let shown = serde_json::to_value(Answer::new(&question.spec, &plans).unwrap()).unwrap();
-    assert_eq!(shown["placement"]["pg"]["role"], "replica");
-    let last = shown["then"].as_array().unwrap().last().unwrap();
+    let scenario = fixture.ask("plan --file pg.toml --nodes n1,n2,n3").unwrap();
+    check_plan("plan_primary.txt", &scenario);
+    let plans = plans(&scenario);
+    let output = serde_json::to_value(Answer::new(&scenario.spec, &plans).unwrap()).unwrap();
+    assert_eq!(output["placement"]["pg"]["role"], "replica");
+    let last = output["then"].as_array().unwrap().last().unwrap();
     let roles = last["placement"]["pg"]["places"].as_array().unwrap().iter().map(|place| &place["role"]);
     assert_eq!(roles.collect::<Vec<_>>(), ["primary", "replica", "replica"], "{last:#}");
     assert_eq!(last["resources"]["app/d"]["node"], "n1");
-    let question = fixture.ask("plan --file pg.toml --nodes n1,n2,n3 --if node:n1=down").unwrap();
-    check_plan("plan_primary_lost.txt", &question);
+    let scenario = fixture.ask("plan --file pg.toml --nodes n1,n2,n3 --if node:n1=down").unwrap();
+    check_plan("plan_primary_lost.txt", &scenario);
 }
 
 #[test]
 fn nowhere_is_null() {
     let fixture = Fixture::new();
-    let question = fixture.ask("plan --file shop.toml --nodes n1 --if node:n1=down").unwrap();
-    let plans = plans(&question);
-    let shown = serde_json::to_value(Answer::new(&question.spec, &plans).unwrap()).unwrap();
-    let placed = &shown["placement"]["web"];
+    let scenario = fixture.ask("plan --file shop.toml --nodes n1 --if node:n1=down").unwrap();
+    let plans = plans(&scenario);
+    let output = serde_json::to_value(Answer::new(&scenario.spec, &plans).unwrap()).unwrap();
+    let placed = &output["placement"]["web"];
     assert!(placed["node"].is_null() && placed["role"].is_null(), "{placed:#}");
     assert_eq!(placed["nodes"], json!([]));
-    assert!(shown["resources"]["web/ip"]["node"].is_null());
+    assert!(output["resources"]["web/ip"]["node"].is_null());
 }
 
 #[test]
 fn after_the_plan_nothing_would_change() {
     let fixture = Fixture::new();
-    let question = fixture.ask("plan --file shop.toml --at-time 2026-11-22T14:00").unwrap().settled();
-    let plans = plans(&question);
+    let scenario = fixture.ask("plan --file shop.toml --at-time 2026-11-22T14:00").unwrap().settled();
+    let plans = plans(&scenario);
     assert_eq!(plans[0].steps, []);
-    let text = paint(&render::plan::plans(&question, &plans, Some(80)), false);
+    let text = paint(&render::plan::plans(&scenario, &plans, Some(80)), false);
     assert!(text.ends_with("\nnothing would change: 3 groups stay\n"), "{text}");
 }
 
 #[test]
 fn what_does_not_exist_is_told_with_the_nearest_name() {
     let fixture = Fixture::new();
-    let told = |what: &str| fixture.refused(&format!("plan --file shop.toml --if {what}"));
+    let rejection = |what: &str| fixture.refused(&format!("plan --file shop.toml --if {what}"));
     for (what, why) in [
-        ("node:n9=down", "there is no node `n9`\n  did you mean `n1`?\n  the nodes: n1, n2, n3\n"),
-        ("resource:wbe/ip=failed", "no group `wbe`\n  did you mean `web`?\n  the groups: db, web, batch\n"),
-        ("resource:web/pi=failed", "no resource in group `web` `pi`"),
+        ("node:n9=down", "there is no node `n9`\n  did you mean `n1`?\n  nodes: n1, n2, n3\n"),
+        ("resource:wbe/ip=failed", "no group `wbe`\n  did you mean `web`?\n  groups: db, web, batch\n"),
+        ("resource:web/pi=failed", "no resource in group `web` named `pi`"),
         ("resource:sitee=failed", "there is no resource `sitee`\n  did you mean `site`?\n"),
         ("type:ip-adress@n1=broken", "did you mean `ip-address`?"),
         ("type:dummy@x=broken", "there is no node `x`"),
     ] {
-        let (exit, text) = told(what);
+        let (exit, text) = rejection(what);
         assert!(exit == Exit::Failed && text.contains(why), "{what}: {text}");
     }
 }
@@ -253,7 +253,7 @@ fn contradictions_are_refused_before_anything_is_planned() {
     for (line, why) in [
         ("plan --file shop.toml --nodes n1,n2,n1", "`--nodes` names `n1` twice"),
         ("plan --file - --state -", "cannot both read standard input"),
-        ("plan --file shop.toml --if node:n1=down --if node:n1=up", "cannot both be"),
+        ("plan --file shop.toml --if node:n1=down --if node:n1=up", "conflicts with"),
     ] {
         let (exit, text) = fixture.refused(line);
         assert!(exit == Exit::Usage && text.contains(why), "{line}: {text}");
@@ -272,7 +272,7 @@ fn contradictions_are_refused_before_anything_is_planned() {
 fn a_wrong_file_is_refused_with_its_places() {
     let fixture = Fixture::new();
     let (exit, text) = fixture.refused("plan --file none.toml");
-    assert!(exit == Exit::Failed && text.contains("cannot read the declarative file none.toml"), "{text}");
+    assert!(exit == Exit::Failed && text.contains("cannot read the cluster configuration none.toml"), "{text}");
     assert!(text.contains("next: steadfast export > FILE"), "{text}");
     fixture.write("bad.toml", &SHOP.replace("type = \"web-site\"", "type = \"web-sit\""));
     let (exit, text) = fixture.refused("plan --file bad.toml");
@@ -296,20 +296,20 @@ fn a_status_of_something_else_is_refused_and_an_incomplete_one_is_read() {
         ("{\"nodes\":[]}", "the status has no nodes"),
     ] {
         fixture.write("wrong.json", text);
-        let (exit, told) = fixture.refused("plan --file shop.toml --state wrong.json");
-        assert!(exit == Exit::Failed && told.contains(why), "{text}: {told}");
+        let (exit, message) = fixture.refused("plan --file shop.toml --state wrong.json");
+        assert!(exit == Exit::Failed && message.contains(why), "{text}: {message}");
     }
     fixture.write("wrong.json", "{\"cluster\":\"other\",\"nodes\":[{\"name\":\"n1\"}]}");
-    let (exit, told) = fixture.refused("plan --file shop.toml --state wrong.json");
-    assert!(exit == Exit::Failed && told.contains("this is cluster `other`"), "{told}");
+    let (exit, message) = fixture.refused("plan --file shop.toml --state wrong.json");
+    assert!(exit == Exit::Failed && message.contains("this is cluster `other`"), "{message}");
     fixture.write(
         "bare.json",
         "{\"nodes\":[{\"name\":\"n1\",\"novelty\":[1]}],\"groups\":[{\"name\":\"old\"}]}",
     );
-    let question = fixture.ask("plan --file shop.toml --state bare.json --nodes n1,n2").unwrap();
-    assert_eq!(question.view.nodes.len(), 2, "the status's own, and one beside them");
-    assert!(question.remarks.contains("group `old` is not in the file"), "{}", question.remarks);
-    assert!(question.remarks.contains("no node named `n3`"), "{}", question.remarks);
+    let scenario = fixture.ask("plan --file shop.toml --state bare.json --nodes n1,n2").unwrap();
+    assert_eq!(scenario.view.nodes.len(), 2, "one node from the status and one from --nodes");
+    assert!(scenario.remarks.contains("group `old` is not in the file"), "{}", scenario.remarks);
+    assert!(scenario.remarks.contains("no node named `n3`"), "{}", scenario.remarks);
 }
 
 #[test]
@@ -324,30 +324,30 @@ fn a_status_with_clones_and_a_witness_is_read() {
         node("n2"),
     );
     fixture.write("clones.json", &status);
-    let question = fixture.ask("plan --file pg.toml --state clones.json").unwrap();
-    let copies = &question.view.groups.values().next().unwrap().copies;
+    let scenario = fixture.ask("plan --file pg.toml --state clones.json").unwrap();
+    let copies = &scenario.view.groups.values().next().unwrap().copies;
     let roles: Vec<_> = copies.iter().map(|copy| (copy.node.as_str(), copy.primary)).collect();
     assert_eq!(roles, [("n2", true), ("n1", false)]);
-    assert_eq!(question.view.witness["1"].to_string(), "10.0.0.9");
+    assert_eq!(scenario.view.witness["1"].to_string(), "10.0.0.9");
 
     fixture.write("clones.json", &status.replace("\"owner\"", "\"primaries\":[],\"owner\""));
-    let question = fixture.ask("plan --file pg.toml --state clones.json").unwrap();
-    assert!(question.view.groups.values().flat_map(|group| &group.copies).all(|copy| !copy.primary));
+    let scenario = fixture.ask("plan --file pg.toml --state clones.json").unwrap();
+    assert!(scenario.view.groups.values().flat_map(|group| &group.copies).all(|copy| !copy.primary));
 }
 
 #[test]
 fn what_a_status_says_of_nodes_and_resources_is_what_is_planned_with() {
     let fixture = Fixture::new();
-    let question = fixture.ask("plan --file shop.toml --state status.json").unwrap();
-    let node = |name: &str| question.view.nodes.iter().find(|node| node.name.as_str() == name).unwrap();
+    let scenario = fixture.ask("plan --file shop.toml --state status.json").unwrap();
+    let node = |name: &str| scenario.view.nodes.iter().find(|node| node.name.as_str() == name).unwrap();
     assert_eq!(node("n2").standing, planner::Standing::Down);
     assert_eq!(node("n3").not_ready[0].resource.as_deref(), Some("web/site"));
-    let web = question.view.groups.iter().find(|(name, _)| name.as_str() == "web").unwrap().1;
+    let web = scenario.view.groups.iter().find(|(name, _)| name.as_str() == "web").unwrap().1;
     assert_eq!(web.copies[0].takeover, planner::Takeover::At(1_795_372_200_000 + 1_453));
     let unknown = STATUS.replacen("\"state\": \"up\"", "\"state\": \"resting\"", 1);
     fixture.write("newer.json", &unknown);
-    let question = fixture.ask("plan --file shop.toml --state newer.json").unwrap();
-    assert!(question.remarks.contains("state `resting` is not known here: taken as down"));
+    let scenario = fixture.ask("plan --file shop.toml --state newer.json").unwrap();
+    assert!(scenario.remarks.contains("unknown state `resting`; treating it as down"));
 }
 
 #[test]
@@ -360,5 +360,5 @@ fn the_examples_of_the_documents_are_what_the_program_prints() {
         let text = std::fs::read_to_string(golden).unwrap();
         assert!(page.contains(&text), "docs/planning.md does not show {name} as it is now:\n{text}");
     }
-    assert!(page.contains(SHOP), "docs/planning.md does not show the file that the examples are of");
+    assert!(page.contains(SHOP), "docs/planning.md does not show the configuration that the examples use");
 }

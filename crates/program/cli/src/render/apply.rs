@@ -1,72 +1,71 @@
-//! The output of `apply`: differences, and places in the file that are wrong.
+//! The output of `apply`: the diff, and diagnostics with their source lines.
 
 use crate::paint::{Tone, clean, tone};
 use api::Diagnostic;
 
-/// How much of a long source line is shown, in characters: what fits beside the line number.
+/// The number of characters shown of a long source line, so that it fits beside the line number.
 const SOURCE_CHARS: usize = 72;
 
-/// The differences, a line each.
+/// Renders the diff, one change per line.
 pub(crate) fn diff(lines: &[String]) -> String {
     let line = |line: &String| {
         let text = clean(line);
-        let how = match text.trim_start().chars().next() {
+        let emphasis = match text.trim_start().chars().next() {
             Some('+') => Tone::Good,
             Some('-') => Tone::Bad,
             Some('~') => Tone::Doubt,
             _ => return format!("{text}\n"),
         };
-        format!("{}\n", tone(&text, how))
+        format!("{}\n", tone(&text, emphasis))
     };
     lines.iter().map(line).collect()
 }
 
-/// What is interrupted if it runs, a line each.
+/// Renders the service interruptions that the change would cause, one per line.
 pub(crate) fn interruptions(lines: &[String]) -> String {
     let line = |line: &String| format!("{}\n", tone(&format!("! {}", clean(line)), Tone::Doubt));
     lines.iter().map(line).collect()
 }
 
-/// Places of `file` that are wrong.
+/// Renders error diagnostics for `file`.
 pub(crate) fn places(file: &str, diagnostics: &[Diagnostic]) -> String {
-    diagnostics.iter().map(|place| one(&tone("error:", Tone::Bad), Tone::Bad, file, place)).collect()
+    diagnostics.iter().map(|diagnostic| one(&tone("error:", Tone::Bad), Tone::Bad, file, diagnostic)).collect()
 }
 
-/// Places of `file` that are doubtful.
+/// Renders warning diagnostics for `file`.
 pub(crate) fn warnings(file: &str, diagnostics: &[Diagnostic]) -> String {
-    diagnostics.iter().map(|place| one(&tone("warning:", Tone::Doubt), Tone::Doubt, file, place)).collect()
+    diagnostics.iter().map(|diagnostic| one(&tone("warning:", Tone::Doubt), Tone::Doubt, file, diagnostic)).collect()
 }
 
-/// One place: where and what, the line, and under it what is meant.
-fn one(word: &str, how: Tone, file: &str, place: &Diagnostic) -> String {
-    let Diagnostic { line, column, .. } = place;
+/// Renders one diagnostic: the position and message, the source line, and carets under the span.
+fn one(prefix: &str, emphasis: Tone, file: &str, diagnostic: &Diagnostic) -> String {
+    let Diagnostic { line, column, .. } = diagnostic;
     let number = line.to_string();
     let margin = " ".repeat(number.len());
-    let (source, before, length) = window(place);
-    let caret = tone(&"^".repeat(length), how);
-    let mut text = format!("{word} {}:{line}:{column}: {}\n", clean(file), clean(&place.message));
+    let (source, before, length) = window(diagnostic);
+    let caret = tone(&"^".repeat(length), emphasis);
+    let mut text = format!("{prefix} {}:{line}:{column}: {}\n", clean(file), clean(&diagnostic.message));
     text.push_str(&format!("{margin} |\n{number} | {source}\n{margin} | {}{caret}\n", " ".repeat(before)));
-    if let Some(suggestion) = &place.suggestion {
+    if let Some(suggestion) = &diagnostic.suggestion {
         text.push_str(&format!("{margin} = try: {}\n", clean(suggestion)));
     }
     text
 }
 
-/// The part of the line around the place, how many characters stand before the place in it, and
-/// how many to underline. One character of the file is one column here, so tabs and control
-/// characters become spaces.
-fn window(place: &Diagnostic) -> (String, usize, usize) {
+/// Returns the part of the source line around the span, the span's offset in that part, and the number of
+/// characters to underline. Each character must take one column, so tabs and control characters become spaces.
+fn window(diagnostic: &Diagnostic) -> (String, usize, usize) {
     let shown = |c: char| if c.is_control() { ' ' } else { c };
-    let source: Vec<char> = place.source_line.chars().map(shown).collect();
-    let before = (place.column.saturating_sub(1) as usize).min(source.len());
+    let source: Vec<char> = diagnostic.source_line.chars().map(shown).collect();
+    let before = (diagnostic.column.saturating_sub(1) as usize).min(source.len());
     let start = if source.len() <= SOURCE_CHARS { 0 } else { before.saturating_sub(SOURCE_CHARS / 3) };
     let end = (start + SOURCE_CHARS).min(source.len());
-    let length = (place.length as usize).clamp(1, end.saturating_sub(before).max(1));
+    let length = (diagnostic.length as usize).clamp(1, end.saturating_sub(before).max(1));
     let text: String = source[start..end].iter().collect();
     (clean_same_width(&text), before - start, length)
 }
 
-/// Like [`clean`], without a change of width: what would need an escape becomes a question mark.
+/// Like [`sanitize`], but preserves the width: a character that would be escaped becomes a question mark.
 fn clean_same_width(text: &str) -> String {
     let plain = |c: char| if clean(c.encode_utf8(&mut [0; 4])).chars().count() == 1 { c } else { '?' };
     text.chars().map(plain).collect::<String>().trim_end().to_owned()

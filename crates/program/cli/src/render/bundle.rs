@@ -1,22 +1,22 @@
-//! Bundles as text.
+//! Renders bundles.
 
 use super::facts;
 use crate::paint::clean;
 use crate::table::table;
 use model::stored::{Bundle, Content};
 
-/// What a bundle says that it brings.
+/// Renders the unverified manifest of a bundle.
 pub(crate) fn show(bundle: &Bundle, signers: &[String], width: Option<u16>) -> String {
     let cluster = bundle.cluster.map_or_else(|| "any".to_owned(), |id| id.to_string());
     let mut lines = vec![
         ("bundle", format!("{} {}", clean(&bundle.name), clean(&bundle.version))),
-        ("for", clean(&bundle.reason)),
-        ("made", bundle.made.to_string()),
+        ("reason", clean(&bundle.reason)),
+        ("created", bundle.made.to_string()),
         ("cluster", cluster),
         ("signed by", format!("{} (not verified)", signers.join(", "))),
     ];
     if bundle.requires.0 > 0 {
-        lines.push(("needs", format!("baseline {} or later", bundle.requires)));
+        lines.push(("requires", format!("baseline {} or later", bundle.requires)));
     }
     let floor = |(package, floor): (&String, &model::stored::Floor)| {
         ("floor", format!("{} {}", clean(package), clean(&floor.version)))
@@ -28,10 +28,10 @@ pub(crate) fn show(bundle: &Bundle, signers: &[String], width: Option<u16>) -> S
             .iter()
             .map(|rule| ("order", format!("{} before {}", clean(&rule.first), clean(&rule.then)))),
     );
-    lines.extend(bundle.lowers.iter().map(|what| ("lowers", clean(what))));
-    let packages = bundle.packages.iter().map(|it| {
-        let package = &it.package;
-        vec![format!("package {}", clean(&package.name)), clean(&package.version), it.size.to_string()]
+    lines.extend(bundle.lowers.iter().map(|what| ("downgrades", clean(what))));
+    let packages = bundle.packages.iter().map(|entry| {
+        let package = &entry.package;
+        vec![format!("package {}", clean(&package.name)), clean(&package.version), entry.size.to_string()]
     });
     let files = bundle.files.iter().map(|(path, file)| match &file.content {
         Content::Link(target) => {
@@ -47,5 +47,5 @@ pub(crate) fn show(bundle: &Bundle, signers: &[String], width: Option<u16>) -> S
         }
     });
     let rows = packages.chain(files).collect();
-    format!("{}\n{}", facts(&lines, width), table(&["BRINGS", "WHAT", "BYTES"], rows, width))
+    format!("{}\n{}", facts(&lines, width), table(&["CONTENT", "DETAILS", "BYTES"], rows, width))
 }

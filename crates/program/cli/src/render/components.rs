@@ -1,4 +1,4 @@
-//! Components, as text.
+//! Renders components.
 
 use super::{facts, wrap};
 use crate::paint::{Tone, clean, tone};
@@ -7,19 +7,19 @@ use api::{ComponentShown, Components, NodeComponents};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What each subject stands on, node by node.
+/// Renders a summary of each subject's components on each node.
 pub(crate) fn scan(found: &Components, width: Option<u16>) -> String {
     let mut rows = Vec::new();
     let mut problems = String::new();
     for node in &found.nodes {
         let state: BTreeMap<&str, &ComponentShown> =
-            node.components.iter().map(|it| (it.path.as_str(), it)).collect();
+            node.components.iter().map(|component| (component.path.as_str(), component)).collect();
         for subject in &node.subjects {
-            let of_it: Vec<&&ComponentShown> =
+            let components: Vec<&&ComponentShown> =
                 subject.files.iter().filter_map(|file| state.get(file.path.as_str())).collect();
-            let packages: BTreeSet<&String> = of_it.iter().filter_map(|it| it.package.as_ref()).collect();
+            let packages: BTreeSet<&String> = components.iter().filter_map(|component| component.package.as_ref()).collect();
             let differ =
-                of_it.iter().filter(|it| !matches!(it.state.as_str(), "validated" | "unvalidated")).count();
+                components.iter().filter(|component| !matches!(component.state.as_str(), "validated" | "unvalidated")).count();
             rows.push(vec![
                 clean(&node.node),
                 clean(&subject.name),
@@ -33,34 +33,34 @@ pub(crate) fn scan(found: &Components, width: Option<u16>) -> String {
                 problems.push_str(&format!("{}\n", wrap(&line, width, 2)));
             }
         }
-        for trouble in &node.troubles {
+        for error in &node.troubles {
             problems.push_str(&format!(
                 "{}\n",
-                wrap(&format!("{}: {}", clean(&node.node), clean(trouble)), width, 2)
+                wrap(&format!("{}: {}", clean(&node.node), clean(error)), width, 2)
             ));
         }
     }
     if rows.is_empty() {
-        return "no resource stands on any file\n".to_owned();
+        return "no resource depends on any file\n".to_owned();
     }
-    let header = ["NODE", "STANDS ON", "RESOURCES", "FILES", "PACKAGES", "DIFFER"];
+    let header = ["NODE", "SUBJECT", "RESOURCES", "FILES", "PACKAGES", "DIFFERENCES"];
     let table = table(&header, rows, width);
     if problems.is_empty() { table } else { format!("{table}\n{problems}") }
 }
 
-/// Every component.
+/// Renders all components, one per row.
 pub(crate) fn list(found: &Components, width: Option<u16>) -> String {
-    let row = |node: &NodeComponents, it: &ComponentShown| {
-        let package = match (&it.package, &it.version) {
+    let row = |node: &NodeComponents, component: &ComponentShown| {
+        let package = match (&component.package, &component.version) {
             (Some(package), Some(version)) => clean(&format!("{package} {version}")),
             _ => "-".to_owned(),
         };
-        vec![clean(&node.node), clean(&it.path), state(&it.state), package]
+        vec![clean(&node.node), clean(&component.path), state(&component.state), package]
     };
     let rows: Vec<Vec<String>> =
-        found.nodes.iter().flat_map(|node| node.components.iter().map(move |it| row(node, it))).collect();
+        found.nodes.iter().flat_map(|node| node.components.iter().map(move |component| row(node, component))).collect();
     if rows.is_empty() {
-        return "no resource stands on any file\n".to_owned();
+        return "no resource depends on any file\n".to_owned();
     }
     table(&["NODE", "PATH", "STATE", "PACKAGE"], rows, width)
 }
@@ -74,7 +74,7 @@ fn state(state: &str) -> String {
     }
 }
 
-/// One component, on each node.
+/// The state of one component on one node.
 #[derive(Debug, Serialize)]
 pub(crate) struct OnNode {
     node: String,
@@ -85,10 +85,10 @@ pub(crate) struct OnNode {
     why: BTreeSet<String>,
 }
 
-/// What is known of a path.
+/// Collects the state of the component at `path` on each node.
 pub(crate) fn of_path(found: &Components, path: &str) -> Vec<OnNode> {
-    let on = |node: &NodeComponents| {
-        let component = node.components.iter().find(|it| it.path == path)?.clone();
+    let on_node = |node: &NodeComponents| {
+        let component = node.components.iter().find(|component| component.path == path)?.clone();
         let subjects = node
             .subjects
             .iter()
@@ -98,48 +98,48 @@ pub(crate) fn of_path(found: &Components, path: &str) -> Vec<OnNode> {
             resources.extend(subject.resources.iter().cloned());
             why.insert(format!("{}: {}", subject.name, file.why));
         }
-        let finding = node.findings.iter().find(|it| it.what == path).map(|it| it.text.clone());
+        let finding = node.findings.iter().find(|finding| finding.what == path).map(|finding| finding.text.clone());
         Some(OnNode { node: node.node.clone(), component, finding, resources, why })
     };
-    found.nodes.iter().filter_map(on).collect()
+    found.nodes.iter().filter_map(on_node).collect()
 }
 
-/// The same as text.
+/// Renders the state of the component at `path` on each node.
 pub(crate) fn show(found: &Components, path: &str, width: Option<u16>) -> String {
-    let blocks = of_path(found, path).into_iter().map(|on| {
-        let it = &on.component;
-        let mut lines = vec![("node", clean(&on.node)), ("state", state(&it.state))];
-        if let (Some(package), Some(version)) = (&it.package, &it.version) {
+    let blocks = of_path(found, path).into_iter().map(|entry| {
+        let component = &entry.component;
+        let mut lines = vec![("node", clean(&entry.node)), ("state", state(&component.state))];
+        if let (Some(package), Some(version)) = (&component.package, &component.version) {
             lines.push(("package", clean(&format!("{package} {version}"))));
         }
-        if it.content.is_empty() {
-            lines.push(("content", "it is not there".to_owned()));
+        if component.content.is_empty() {
+            lines.push(("content", "missing".to_owned()));
         } else {
-            lines.push(("content", clean(&it.content)));
-            lines.push(("access", format!("mode {}, owner {}:{}", clean(&it.mode), it.uid, it.gid)));
+            lines.push(("content", clean(&component.content)));
+            lines.push(("access", format!("mode {}, owner {}:{}", clean(&component.mode), component.uid, component.gid)));
         }
-        lines.extend(on.finding.iter().map(|text| ("difference", tone(&clean(text), Tone::Bad))));
-        let resources: Vec<String> = on.resources.iter().map(|it| clean(it)).collect();
-        let resources = if resources.is_empty() { "none any more".to_owned() } else { resources.join(", ") };
+        lines.extend(entry.finding.iter().map(|text| ("difference", tone(&clean(text), Tone::Bad))));
+        let resources: Vec<String> = entry.resources.iter().map(|component| clean(component)).collect();
+        let resources = if resources.is_empty() { "none".to_owned() } else { resources.join(", ") };
         lines.push(("resources", resources));
-        lines.extend(on.why.iter().map(|why| ("because of", clean(why))));
+        lines.extend(entry.why.iter().map(|why| ("needed for", clean(why))));
         facts(&lines, width)
     });
     format!("{}\n{}", tone(&clean(path), Tone::Strong), blocks.collect::<Vec<_>>().join("\n"))
 }
 
-/// What differs from the baseline.
+/// Renders each node's differences from the baseline.
 pub(crate) fn findings(found: &Components, width: Option<u16>) -> String {
     let generation = found.baseline.unwrap_or(0);
     let mut text = String::new();
     for node in &found.nodes {
         if node.differ == 0 {
-            text.push_str(&format!("{}: as baseline {generation} has it\n", clean(&node.node)));
+            text.push_str(&format!("{}: matches baseline {generation}\n", clean(&node.node)));
             continue;
         }
-        let waits = if node.maintenance { "; it runs nothing until nothing differs" } else { "" };
+        let waits = if node.maintenance { "; the node runs no groups until it matches" } else { "" };
         let differ =
-            if node.differ == 1 { "1 file differs".to_owned() } else { format!("{} differ", node.differ) };
+            if node.differ == 1 { "1 file differs".to_owned() } else { format!("{} files differ", node.differ) };
         let head = format!("{}: {differ} from baseline {generation}{waits}", clean(&node.node));
         text.push_str(&format!("{}\n", tone(&head, Tone::Bad)));
         for finding in &node.findings {
@@ -156,7 +156,7 @@ pub(crate) fn findings(found: &Components, width: Option<u16>) -> String {
     text
 }
 
-/// What differs between two nodes.
+/// A component that differs between two nodes.
 #[derive(Debug, Serialize)]
 pub(crate) struct Difference {
     path: String,
@@ -164,15 +164,15 @@ pub(crate) struct Difference {
     other: Option<ComponentShown>,
 }
 
-/// File by file.
+/// Compares the content, mode and ownership of the components of two nodes.
 pub(crate) fn between(one: &NodeComponents, other: &NodeComponents) -> Vec<Difference> {
     let all = |node: &NodeComponents| -> BTreeMap<String, ComponentShown> {
-        let there = node.components.iter().filter(|it| !it.content.is_empty());
-        there.map(|it| (it.path.clone(), it.clone())).collect()
+        let there = node.components.iter().filter(|component| !component.content.is_empty());
+        there.map(|component| (component.path.clone(), component.clone())).collect()
     };
     let (mut one, mut other) = (all(one), all(other));
     let paths: BTreeSet<String> = one.keys().chain(other.keys()).cloned().collect();
-    let key = |it: &ComponentShown| (it.content.clone(), it.mode.clone(), it.uid, it.gid);
+    let key = |component: &ComponentShown| (component.content.clone(), component.mode.clone(), component.uid, component.gid);
     let differ = |path: String| {
         let (one, other) = (one.remove(&path), other.remove(&path));
         let same = one.as_ref().map(key) == other.as_ref().map(key);
@@ -181,7 +181,7 @@ pub(crate) fn between(one: &NodeComponents, other: &NodeComponents) -> Vec<Diffe
     paths.into_iter().filter_map(differ).collect()
 }
 
-/// The same as text.
+/// Renders the differences between two nodes.
 pub(crate) fn differences(
     one: &NodeComponents,
     other: &NodeComponents,
@@ -192,20 +192,20 @@ pub(crate) fn differences(
     if differences.is_empty() {
         return format!("{one} and {other} have the same components\n");
     }
-    let said = |it: &Option<ComponentShown>| match it {
-        None => "nothing".to_owned(),
-        Some(it) => {
+    let describe = |component: &Option<ComponentShown>| match component {
+        None => "no such file".to_owned(),
+        Some(component) => {
             let content: String =
-                it.content.chars().take(if it.content.starts_with("->") { 60 } else { 12 }).collect();
-            match &it.version {
-                Some(version) => clean(&format!("{version} ({content}, {})", it.mode)),
-                None => clean(&format!("{content}, {}", it.mode)),
+                component.content.chars().take(if component.content.starts_with("->") { 60 } else { 12 }).collect();
+            match &component.version {
+                Some(version) => clean(&format!("{version} ({content}, {})", component.mode)),
+                None => clean(&format!("{content}, {}", component.mode)),
             }
         }
     };
-    let line = |it: &Difference| {
-        let has = format!("{one} has {}, {other} has {}", said(&it.one), said(&it.other));
-        format!("{}\n", wrap(&format!("{}: {has}", clean(&it.path)), width, 2))
+    let line = |difference: &Difference| {
+        let has = format!("{one} has {}, {other} has {}", describe(&difference.one), describe(&difference.other));
+        format!("{}\n", wrap(&format!("{}: {has}", clean(&difference.path)), width, 2))
     };
     differences.iter().map(line).collect()
 }

@@ -1,4 +1,4 @@
-//! Articles that match, as text: what was seen, why it happens, what to do.
+//! Renders matching articles with their evidence, cause and resolution.
 
 use super::wrap;
 use crate::paint::{Tone, clean, tone};
@@ -6,19 +6,19 @@ use crate::table::table;
 use ::articles::{Action, Article, Command, Diagnosis, Evidence};
 use std::collections::BTreeSet;
 
-/// Where nobody has said how wide it may be: as wide as a terminal that nobody has widened.
+/// The width used when none is known: that of a standard terminal.
 const COLUMNS: u16 = 80;
 
-/// So much evidence is shown of an article; one installation changes many files.
+/// The maximum number of evidence lines per article. One installation can change many files.
 const EVIDENCE_MAX: usize = 8;
 
-/// Stands for a space at which no line ends, while lines are made.
+/// The no-break space that temporarily replaces spaces at which a line must not wrap.
 const UNBROKEN: char = '\u{a0}';
 
-/// Everything that matches.
+/// Renders all matching articles.
 pub(crate) fn matches(all: &[Diagnosis], width: Option<u16>) -> String {
     let width = Some(width.unwrap_or(COLUMNS));
-    all.iter().map(|one| diagnosis(one, width)).collect::<Vec<_>>().join("\n")
+    all.iter().map(|found| diagnosis(found, width)).collect::<Vec<_>>().join("\n")
 }
 
 fn diagnosis(found: &Diagnosis, width: Option<u16>) -> String {
@@ -37,7 +37,7 @@ fn diagnosis(found: &Diagnosis, width: Option<u16>) -> String {
     out
 }
 
-/// Where, what, how often and since when.
+/// Formats one piece of evidence: the node, the fact, the number of occurrences and the start time.
 fn seen(evidence: &Evidence) -> String {
     let node = evidence.fact.node.as_ref().map_or_else(String::new, |node| format!("{node}: "));
     let since = match (evidence.times, evidence.since) {
@@ -56,7 +56,7 @@ fn step(number: usize, action: &Action, width: Option<u16>) -> String {
     out
 }
 
-/// The text of an article, wrapped. What stands between backticks is to be copied, so it is not broken.
+/// Wraps article text. Text in backticks is not broken, so that it can be copied.
 fn prose(text: &str, width: Option<u16>, indent: usize) -> String {
     let mut quoted = false;
     let keep = |c: char| {
@@ -66,41 +66,41 @@ fn prose(text: &str, width: Option<u16>, indent: usize) -> String {
     wrap(&text.chars().map(keep).collect::<String>(), width, indent).replace(UNBROKEN, " ")
 }
 
-/// All articles.
+/// Renders the list of all articles.
 pub(crate) fn list(all: &[Article], width: Option<u16>) -> String {
     let row = |article: &Article| {
         vec![article.id.clone(), super::or_dash(article.microsoft.as_deref()), article.title.clone()]
     };
-    table(&["ARTICLE", "MICROSOFT", "WHAT HAS HAPPENED"], all.iter().map(row).collect(), width)
+    table(&["ARTICLE", "MICROSOFT", "TITLE"], all.iter().map(row).collect(), width)
 }
 
-/// What `--fix` would run.
+/// Summarizes the matches and the commands that `--fix` would run.
 pub(crate) fn advice(all: &[Diagnosis], dry_run: bool) -> String {
-    let safe = all.iter().flat_map(|one| &one.actions).filter(|action| !action.decide);
-    let commands: BTreeSet<String> = safe.flat_map(|it| &it.commands).map(ToString::to_string).collect();
+    let safe = all.iter().flat_map(|found| &found.actions).filter(|action| !action.decide);
+    let commands: BTreeSet<String> = safe.flat_map(|action| &action.commands).map(ToString::to_string).collect();
     let commands: Vec<String> = commands.into_iter().collect();
     let count = count(all.len());
     let text = match (commands.is_empty(), dry_run) {
-        (true, _) => format!("{count}; what to do about it needs somebody who decides"),
+        (true, _) => format!("{count}; the resolution requires an administrator's decision"),
         (false, true) => format!("{count}; --fix would run: {}", commands.join("; ")),
         (false, false) => format!("{count}; `steadfast doctor --fix` runs: {}", commands.join("; ")),
     };
     clean(&text)
 }
 
-/// Before a command is run.
+/// Formats the line that is printed before a command runs.
 pub(crate) fn running(command: &Command) -> String {
     format!("{} {}", tone("running:", Tone::Strong), clean(&command.to_string()))
 }
 
-/// What is left when everything was run that is safe.
-pub(crate) fn outcome(left: &[Diagnosis], has_run: bool) -> String {
-    match (left, has_run) {
+/// Summarizes the articles that still match after all safe commands have run.
+pub(crate) fn outcome(remaining: &[Diagnosis], has_run: bool) -> String {
+    match (remaining, has_run) {
         ([], true) => "resolved: no article matches any more".to_owned(),
         ([], false) => "no article matches".to_owned(),
         _ => {
-            let ids: Vec<&str> = left.iter().map(|one| one.article.id.as_str()).collect();
-            format!("{} and somebody has to see to it: {}", count(left.len()), ids.join(", "))
+            let ids: Vec<&str> = remaining.iter().map(|found| found.article.id.as_str()).collect();
+            format!("{}; manual action is required: {}", count(remaining.len()), ids.join(", "))
         }
     }
 }

@@ -1,20 +1,20 @@
-//! Events as text: a line each, in columns that stay in place while events arrive.
+//! Renders events, one per line, with fixed column widths so that streamed events stay aligned.
 
 use crate::paint::{Tone, clean, tone};
 use model::stored::EventRecord;
 
-/// One event: time, node, level, number, text.
+/// Renders one event: time, node, level, ID and text.
 pub(crate) fn line(event: &EventRecord) -> String {
     let level = match event.level.as_str() {
         "information" => "info".to_owned(),
         level => clean(level),
     };
-    let how = match event.level.as_str() {
+    let emphasis = match event.level.as_str() {
         "information" => Tone::Faint,
         "warning" => Tone::Doubt,
         _ => Tone::Bad,
     };
-    let level = tone(&format!("{level:<8}"), how);
+    let level = tone(&format!("{level:<8}"), emphasis);
     format!("{}  {:<8}  {level}  {:>5}  {}\n", event.time, event.node, event.id, clean(&event.text))
 }
 

@@ -1,4 +1,4 @@
-//! Groups and resources as text.
+//! Renders groups and resources.
 
 use super::{facts, lapse, or_dash, protection, state, wrap};
 use crate::commands::resource::Placed;
@@ -6,7 +6,7 @@ use crate::paint::{Tone, clean, tone};
 use crate::table::table;
 use api::{GroupShown, ResourceShown};
 
-/// The groups, a row each.
+/// Renders the groups, one per row.
 pub(crate) fn list(groups: &[GroupShown], width: Option<u16>) -> String {
     if groups.is_empty() {
         return "no groups\n".to_owned();
@@ -27,7 +27,7 @@ fn group_state(group: &GroupShown) -> String {
     }
 }
 
-/// One group, in full.
+/// Renders the details of one group.
 pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
     let mut lines = vec![
         ("group", clean(&group.name)),
@@ -60,13 +60,13 @@ pub(crate) fn show(group: &GroupShown, width: Option<u16>) -> String {
     text
 }
 
-/// The group's forecast as a paragraph; empty if it does not run.
+/// Renders the group's forecast as a paragraph; empty if the group is not running.
 pub(crate) fn forecast(group: &GroupShown, width: Option<u16>) -> String {
     let details = group.protection.as_ref().map(|forecast| protection::details(&group.name, forecast, width));
     details.filter(|text| !text.is_empty()).map(|text| format!("\n{text}")).unwrap_or_default()
 }
 
-/// How long a takeover waits, and why, in lines of its own.
+/// Renders the breakdown of the takeover delay, preserving its indentation.
 pub(crate) fn takeover(group: &GroupShown, width: Option<u16>) -> String {
     let lines = group.takeover.iter().flat_map(|text| text.lines());
     lines.fold(String::new(), |mut text, line| {
@@ -78,32 +78,32 @@ pub(crate) fn takeover(group: &GroupShown, width: Option<u16>) -> String {
     })
 }
 
-/// The resources of all groups, a row each.
+/// Renders the resources of all groups, one per row.
 pub(crate) fn resources(all: &[Placed<'_>], width: Option<u16>) -> String {
     if all.is_empty() {
         return "no resources\n".to_owned();
     }
-    let row = |placed: &Placed<'_>| {
-        let ResourceShown { name, kind, state: word, .. } = placed.resource;
-        vec![clean(placed.group), clean(name), clean(kind), state(word), or_dash(placed.owner)]
+    let row = |entry: &Placed<'_>| {
+        let ResourceShown { name, kind, state: word, .. } = entry.resource;
+        vec![clean(entry.group), clean(name), clean(kind), state(word), or_dash(entry.owner)]
     };
     table(&["GROUP", "RESOURCE", "TYPE", "STATE", "OWNER"], all.iter().map(row).collect(), width)
 }
 
-/// One resource.
-pub(crate) fn resource(placed: &Placed<'_>, width: Option<u16>) -> String {
+/// Renders the details of one resource.
+pub(crate) fn resource(entry: &Placed<'_>, width: Option<u16>) -> String {
     let lines = [
-        ("resource", clean(&placed.resource.name)),
-        ("type", clean(&placed.resource.kind)),
-        ("state", state(&placed.resource.state)),
-        ("group", clean(placed.group)),
-        ("owner", or_dash(placed.owner)),
-        ("reason", or_dash(placed.resource.reason.as_deref())),
+        ("resource", clean(&entry.resource.name)),
+        ("type", clean(&entry.resource.kind)),
+        ("state", state(&entry.resource.state)),
+        ("group", clean(entry.group)),
+        ("owner", or_dash(entry.owner)),
+        ("reason", or_dash(entry.resource.reason.as_deref())),
     ];
     facts(&lines, width)
 }
 
-/// `n1`, or of a clone with roles `n2 (primary), n1`.
+/// Formats the owners: `n1`, or `n2 (primary), n1` for a clone with roles.
 pub(crate) fn owners_with_roles(group: &GroupShown) -> Option<String> {
     let with_role = |node: &str| match group.primaries.iter().flatten().any(|primary| primary == node) {
         true => format!("{node} (primary)"),

@@ -1,12 +1,12 @@
-//! Nodes as text.
+//! Renders nodes.
 
 use super::{ago, facts, lapse, or_dash, state, word};
 use crate::paint::clean;
 use crate::table::table;
 use api::{NetworkShown, NodeShown};
 
-/// The nodes, a row each. `here` is the answering node, as `status` knows it; `node list` does not,
-/// and has room for their versions instead.
+/// Renders the nodes, one per row. `here` is the connected node, which only `status` knows. Without it
+/// (`node list`), a version column is added.
 pub(crate) fn list(nodes: &[NodeShown], here: Option<&str>, width: Option<u16>) -> String {
     let row = |node: &NodeShown| {
         let seen = match node.last_seen_ms {
@@ -28,7 +28,7 @@ pub(crate) fn list(nodes: &[NodeShown], here: Option<&str>, width: Option<u16>) 
     table(heads, nodes.iter().map(row).collect(), width)
 }
 
-/// One node, in full.
+/// Renders the details of one node.
 pub(crate) fn show(node: &NodeShown, width: Option<u16>) -> String {
     let mut lines = vec![
         ("node", clean(&node.name)),
@@ -47,7 +47,7 @@ pub(crate) fn show(node: &NodeShown, width: Option<u16>) -> String {
         lines.push(("not ready", line));
     }
     for line in lowered(node) {
-        lines.push(("others first", line));
+        lines.push(("deprioritized", line));
     }
     lines.push(("failure domain", or_dash(node.failure_domain.as_deref())));
     lines.push(("version", clean(&node.version)));
@@ -55,23 +55,23 @@ pub(crate) fn show(node: &NodeShown, width: Option<u16>) -> String {
     facts(&lines, width)
 }
 
-/// What a node cannot run, a line each.
+/// Lists the resource types and resources that the node cannot run, one per line.
 pub(crate) fn not_ready(node: &NodeShown) -> Vec<String> {
     node.not_ready.iter().map(unready).collect()
 }
 
-/// What other nodes go before it for, a line each.
+/// Lists the resource types and resources for which other nodes are preferred, one per line.
 pub(crate) fn lowered(node: &NodeShown) -> Vec<String> {
     node.lowered.iter().map(unready).collect()
 }
 
-fn unready(what: &api::NotReady) -> String {
-    let of = match (&what.group, &what.resource) {
-        (Some(group), Some(resource)) => format!("{} ({group}/{resource})", what.kind),
-        (None, Some(resource)) => format!("{} ({resource})", what.kind),
-        _ => what.kind.clone(),
+fn unready(entry: &api::NotReady) -> String {
+    let subject = match (&entry.group, &entry.resource) {
+        (Some(group), Some(resource)) => format!("{} ({group}/{resource})", entry.kind),
+        (None, Some(resource)) => format!("{} ({resource})", entry.kind),
+        _ => entry.kind.clone(),
     };
-    clean(&format!("{of}: {}", what.reason))
+    clean(&format!("{subject}: {}", entry.reason))
 }
 
 fn votes(node: &NodeShown) -> &'static str {

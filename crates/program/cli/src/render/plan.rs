@@ -1,4 +1,4 @@
-//! A plan as text: where everything is to be, what is done for it, and what it comes to.
+//! Renders plans: the placement, the steps and a summary.
 
 use super::{facts, lapse, wrap};
 use crate::offline::{Question, Start};
@@ -9,83 +9,83 @@ use model::desired::{Failback, When};
 use planner::{Considered, GroupReport, Outcome, Plan, Step};
 use std::collections::BTreeSet;
 
-/// How many nodes are named in the heading.
+/// The maximum number of nodes named in the heading.
 const NODES_MAX: usize = 12;
 
-/// Plans that follow each other, for people: the first whole, of the others what is different.
-pub(crate) fn plans(question: &Question, plans: &[Plan], width: Option<u16>) -> String {
-    let mut blocks = vec![facts(&premises(question), width)];
-    for (place, plan) in plans.iter().enumerate() {
-        if place > 0 {
+/// Renders successive plans: the first in full, and only the changes of the others.
+pub(crate) fn plans(scenario: &Question, plans: &[Plan], width: Option<u16>) -> String {
+    let mut blocks = vec![facts(&premises(scenario), width)];
+    for (index, plan) in plans.iter().enumerate() {
+        if index > 0 {
             let text =
-                tone("then, when that is done, and every copy would do alike as a primary:", Tone::Strong);
+                tone("after these steps, assuming that all instances are equally fit for promotion:", Tone::Strong);
             blocks.push(format!("{}\n", wrap(&text, width, 0)));
         }
-        let shown = plan.report.groups.iter().filter(|one| place == 0 || one.outcome != Outcome::Stays);
-        let row = |one: &GroupReport| {
-            vec![clean(one.group.as_str()), outcome(one.outcome), places(one), clean(&one.reason)]
+        let shown = plan.report.groups.iter().filter(|group| index == 0 || group.outcome != Outcome::Stays);
+        let row = |group: &GroupReport| {
+            vec![clean(group.group.as_str()), outcome(group.outcome), places(group), clean(&group.reason)]
         };
         let rows: Vec<_> = shown.map(row).collect();
         if !rows.is_empty() {
-            blocks.push(table(&["GROUP", "OUTCOME", "WHERE", "WHY"], rows, width));
+            blocks.push(table(&["GROUP", "OUTCOME", "NODE", "REASON"], rows, width));
         }
         if !plan.steps.is_empty() {
-            blocks.push(steps(question, plan.steps.iter(), width));
+            blocks.push(steps(scenario, plan.steps.iter(), width));
         }
         blocks.push(format!("{}\n", wrap(&summary(plan), width, 0)));
     }
     blocks.join("\n")
 }
 
-/// One group in full: what became of each node, and its own steps.
+/// Renders the explanation of one group: the verdict for each node, and the group's steps.
 pub(crate) fn explained(
-    question: &Question,
+    scenario: &Question,
     report: &GroupReport,
     plan: &Plan,
     width: Option<u16>,
 ) -> String {
     let mut lines = vec![("group", clean(report.group.as_str()))];
-    if let Some(text) = question.spec.group(&report.group).and_then(|group| group.description.as_deref()) {
-        lines.push(("what", clean(text)));
+    if let Some(text) = scenario.spec.group(&report.group).and_then(|group| group.description.as_deref()) {
+        lines.push(("description", clean(text)));
     }
     lines.extend([
         ("outcome", outcome(report.outcome)),
-        ("where", places(report)),
-        ("why", clean(&report.reason)),
+        ("placement", places(report)),
+        ("reason", clean(&report.reason)),
     ]);
-    lines.extend(premises(question));
+    lines.extend(premises(scenario));
     if let Some(next_ms) = plan.report.next_ms {
-        let ms = next_ms.saturating_sub(question.view.now.unix_ms);
+        let ms = next_ms.saturating_sub(scenario.view.now.unix_ms);
         lines.push((
             "may change",
-            format!("by itself in {}, when a lease, a failure or an hour ends", lapse(ms)),
+            format!("in {}, when a lease or a failure expires or the hour changes", lapse(ms)),
         ));
     }
     let mut blocks = vec![facts(&lines, width)];
     if !report.considered.is_empty() {
-        let row = |one: &Considered| vec![clean(one.node.as_str()), verdict(&one.code), clean(&one.reason)];
+        let row = |node: &Considered| vec![clean(node.node.as_str()), verdict(&node.code), clean(&node.reason)];
         let rows = report.considered.iter().map(row).collect();
-        blocks.push(table(&["NODE", "VERDICT", "WHY"], rows, width));
+        blocks.push(table(&["NODE", "VERDICT", "REASON"], rows, width));
     }
     let own = || plan.steps.iter().filter(|step| step.group == report.group);
     if own().next().is_none() {
-        blocks.push("nothing would be done with it\n".to_owned());
+        blocks.push("no steps are planned for this group\n".to_owned());
         return blocks.join("\n");
     }
-    // What other groups do first belongs to the story.
+    // Include the steps of other groups that this group's steps depend on.
     let shown: BTreeSet<usize> = own().flat_map(|step| step.after.iter().copied().chain([step.id])).collect();
-    blocks.push(steps(question, plan.steps.iter().filter(|step| shown.contains(&step.id)), width));
+    blocks.push(steps(scenario, plan.steps.iter().filter(|step| shown.contains(&step.id)), width));
     blocks.join("\n")
 }
 
-/// The plans that were made, a line each.
+/// Renders the plan history, one plan per row.
 pub(crate) fn history(plans: &[PlanMade], width: Option<u16>) -> String {
     if plans.is_empty() {
-        return "no plan was made yet: the leader makes one when something changes\n".to_owned();
+        return "no plans yet; the leader creates a plan when the cluster changes\n".to_owned();
     }
     let row = |made: &PlanMade| {
-        let does = match (made.steps, made.groups.as_slice()) {
-            (0, _) => "nothing".to_owned(),
+        let step_summary = match (made.steps, made.groups.as_slice()) {
+            (0, _) => "none".to_owned(),
             (1, groups) => format!("1 step: {}", groups.join(", ")),
             (steps, groups) => format!("{steps} steps: {}", groups.join(", ")),
         };
@@ -93,37 +93,37 @@ pub(crate) fn history(plans: &[PlanMade], width: Option<u16>) -> String {
         vec![
             clean(&format!("{}:{}", made.node, made.seq)),
             clean(&time.replace('T', " ")),
-            clean(&does),
+            clean(&step_summary),
             clean(&made.cause),
         ]
     };
-    table(&["PLAN", "TIME", "DOES", "BECAUSE"], plans.iter().map(row).collect(), width)
+    table(&["PLAN", "TIME", "STEPS", "TRIGGER"], plans.iter().map(row).collect(), width)
 }
 
-/// What the plan was made from.
-pub(super) fn premises(question: &Question) -> Vec<(&'static str, String)> {
-    let supposed = question.suppose.iter().map(|one| clean(&one.to_string())).collect::<Vec<_>>();
-    let then = match supposed.as_slice() {
+/// Returns the heading lines that describe the plan's input.
+pub(super) fn premises(scenario: &Question) -> Vec<(&'static str, String)> {
+    let hypotheses = scenario.suppose.iter().map(|hypothesis| clean(&hypothesis.to_string())).collect::<Vec<_>>();
+    let then = match hypotheses.as_slice() {
         [] => String::new(),
         all => format!(", then {}", tone(&all.join(" and "), Tone::Strong)),
     };
-    let start = match &question.start {
-        Start::Nothing => "nothing runs yet".to_owned(),
-        Start::Settled => "everything runs as the file says".to_owned(),
-        Start::Status => "the cluster is as the status says".to_owned(),
-        Start::Known(words) => clean(words),
+    let start = match &scenario.start {
+        Start::Nothing => "nothing is running yet".to_owned(),
+        Start::Settled => "everything is running as configured".to_owned(),
+        Start::Status => "the cluster state in the saved status".to_owned(),
+        Start::Known(description) => clean(description),
     };
-    let mut lines = vec![("given", format!("{start}{then}")), ("nodes", nodes(question))];
-    if depends_on_calendar(question) {
-        let now = question.view.now;
+    let mut lines = vec![("given", format!("{start}{then}")), ("nodes", nodes(scenario))];
+    if depends_on_calendar(scenario) {
+        let now = scenario.view.now;
         let (date, day, hour) = (now.date, now.day.as_str(), now.hour);
         lines.push(("at", format!("{day} {date}, {hour:02} h local time")));
     }
     lines
 }
 
-fn nodes(question: &Question) -> String {
-    let all = &question.view.nodes;
+fn nodes(scenario: &Question) -> String {
+    let all = &scenario.view.nodes;
     let name = |node: &planner::NodeView| match node.standing {
         planner::Standing::Up => clean(node.name.as_str()),
         other => format!("{} ({})", clean(node.name.as_str()), super::state(&super::word(other))),
@@ -134,21 +134,21 @@ fn nodes(question: &Question) -> String {
     format!("{}{more}", shown.join(", "))
 }
 
-/// Whether the hour matters to anything in the file.
-fn depends_on_calendar(question: &Question) -> bool {
-    question.spec.groups.iter().any(|group| {
+/// Returns whether any failback window or rule in the configuration depends on the time.
+fn depends_on_calendar(scenario: &Question) -> bool {
+    scenario.spec.groups.iter().any(|group| {
         matches!(group.failback, Failback::Window { .. })
             || group.policy.rules.iter().any(|rule| rule.when != When::default())
     })
 }
 
 fn outcome(outcome: Outcome) -> String {
-    let how = match outcome {
+    let emphasis = match outcome {
         Outcome::Stays => Tone::Good,
         Outcome::Starts | Outcome::Moves | Outcome::Recovers | Outcome::Frozen => Tone::Doubt,
         Outcome::Stops | Outcome::Down => Tone::Bad,
     };
-    tone(outcome.as_str(), how)
+    tone(outcome.as_str(), emphasis)
 }
 
 fn verdict(code: &str) -> String {
@@ -170,7 +170,7 @@ fn places(report: &GroupReport) -> String {
     report.places.iter().map(place).collect::<Vec<_>>().join(", ")
 }
 
-fn steps<'s>(question: &Question, steps: impl Iterator<Item = &'s Step>, width: Option<u16>) -> String {
+fn steps<'s>(scenario: &Question, steps: impl Iterator<Item = &'s Step>, width: Option<u16>) -> String {
     let row = |step: &Step| {
         let object = match &step.resource {
             Some(resource) => format!("{}/{resource}", step.group),
@@ -179,7 +179,7 @@ fn steps<'s>(question: &Question, steps: impl Iterator<Item = &'s Step>, width: 
         let to = step.to.as_ref().map_or_else(String::new, |to| format!(" to {to}"));
         let mut after: Vec<String> = step.after.iter().map(usize::to_string).collect();
         if let Some(at_ms) = step.not_before_ms {
-            let ms = at_ms.saturating_sub(question.view.now.unix_ms);
+            let ms = at_ms.saturating_sub(scenario.view.now.unix_ms);
             after.push(format!("a lease ({})", lapse(ms)));
         }
         let after = if after.is_empty() { "-".to_owned() } else { after.join(", ") };
@@ -191,31 +191,31 @@ fn steps<'s>(question: &Question, steps: impl Iterator<Item = &'s Step>, width: 
             clean(&step.reason),
         ]
     };
-    table(&["STEP", "DO", "ON", "AFTER", "WHY"], steps.map(row).collect(), width)
+    table(&["STEP", "ACTION", "NODE", "AFTER", "REASON"], steps.map(row).collect(), width)
 }
 
-/// `6 steps: 2 groups start, 1 moves`.
+/// Summarizes a plan, as in `6 steps: 2 groups start, 1 moves`.
 fn summary(plan: &Plan) -> String {
-    let count = |wanted: Outcome| plan.report.groups.iter().filter(|one| one.outcome == wanted).count();
-    // Each with the verb for one and for several.
-    let told = [
+    let count = |wanted: Outcome| plan.report.groups.iter().filter(|group| group.outcome == wanted).count();
+    // Each outcome with its singular and plural verb.
+    let verbs = [
         (Outcome::Starts, "starts", "start"),
         (Outcome::Moves, "moves", "move"),
         (Outcome::Recovers, "recovers", "recover"),
         (Outcome::Stops, "stops", "stop"),
         (Outcome::Stays, "stays", "stay"),
-        (Outcome::Frozen, "is left alone", "are left alone"),
-        (Outcome::Down, "has no place and remains down", "have no place and remain down"),
+        (Outcome::Frozen, "is frozen", "are frozen"),
+        (Outcome::Down, "cannot be placed and remains down", "cannot be placed and remain down"),
     ];
-    let parts: Vec<String> = told
+    let parts: Vec<String> = verbs
         .iter()
-        .filter_map(|(outcome, one, several)| match count(*outcome) {
+        .filter_map(|(outcome, singular, plural)| match count(*outcome) {
             0 => None,
-            1 => Some((1, *one)),
-            more => Some((more, *several)),
+            1 => Some((1, *singular)),
+            more => Some((more, *plural)),
         })
         .enumerate()
-        .map(|(place, (number, verb))| match (place, number) {
+        .map(|(index, (number, verb))| match (index, number) {
             (0, 1) => format!("1 group {verb}"),
             (0, _) => format!("{number} groups {verb}"),
             _ => format!("{number} {verb}"),

@@ -1,4 +1,4 @@
-//! The forecast as text: which groups survive the loss of a node.
+//! Renders the forecast: which groups survive the loss of a node.
 
 use super::{lapse, wrap};
 use crate::paint::{Tone, clean, tone};
@@ -11,7 +11,7 @@ const GROUPS_NAMED_MAX: usize = 8;
 /// More distinct forecasts in one state than this are summarised.
 const LINES_PER_STATE_MAX: usize = 12;
 
-/// The forecasts of several groups. Groups with the same forecast share a line; those that do not run have none.
+/// Renders the forecasts of several groups. Groups with the same forecast share a line; stopped groups are omitted.
 pub(crate) fn summary<'a>(
     groups: impl Iterator<Item = (&'a str, &'a Protection)>,
     width: Option<u16>,
@@ -38,7 +38,7 @@ pub(crate) fn summary<'a>(
     text
 }
 
-/// Where a long list is cut. Protected groups need no attention, so a count is enough for all of them.
+/// Returns the index at which a long list is truncated. Protected groups need no attention, so all are only counted.
 fn hidden_from(state: ProtectionState) -> usize {
     if state == ProtectionState::Protected { 0 } else { LINES_PER_STATE_MAX }
 }
@@ -54,7 +54,7 @@ fn remainder(state: ProtectionState, lines: &[(&Protection, Vec<&str>)]) -> Stri
     }
 }
 
-/// The forecast of one group, with a line for each node whose loss affects it.
+/// Renders the forecast of one group, with a line for each node whose loss affects it.
 pub(crate) fn details(group: &str, protection: &Protection, width: Option<u16>) -> String {
     if protection.state == ProtectionState::Inactive {
         return String::new();
@@ -82,7 +82,7 @@ fn verdict(state: ProtectionState) -> String {
 fn subject(groups: &[&str]) -> String {
     match groups {
         [] => String::new(),
-        [one] => format!("{} is", clean(one)),
+        [group] => format!("{} is", clean(group)),
         _ if groups.len() > GROUPS_NAMED_MAX => format!("{} groups are", groups.len()),
         [most @ .., last] => format!("{} and {} are", clean(&most.join(", ")), clean(last)),
     }

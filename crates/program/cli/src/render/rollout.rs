@@ -1,24 +1,24 @@
-//! Rollouts as text.
+//! Renders rollouts.
 
 use super::{facts, state};
 use crate::paint::clean;
 use crate::table::table;
 use api::{RolloutNode, RolloutShown};
 
-/// A rollout, in full.
+/// Renders the details of a rollout.
 pub(crate) fn show(rollout: &RolloutShown, width: Option<u16>) -> String {
     let mut lines = vec![
         ("rollout", format!("{} ({})", rollout.id, clean(&rollout.purpose))),
-        ("begun", format!("{} by {}", clean(&rollout.started), clean(&rollout.by))),
+        ("started", format!("{} by {}", clean(&rollout.started), clean(&rollout.by))),
         ("state", state(&rollout.state)),
     ];
-    let reason = rollout.reason.iter().map(|reason| ("why", clean(reason)));
-    lines.extend(reason.chain(rollout.at.iter().map(|at| ("now", clean(at)))));
-    lines.extend(rollout.remarks.iter().map(|remark| ("left to do", clean(remark))));
+    let reason = rollout.reason.iter().map(|reason| ("reason", clean(reason)));
+    lines.extend(reason.chain(rollout.at.iter().map(|at| ("activity", clean(at)))));
+    lines.extend(rollout.remarks.iter().map(|remark| ("action required", clean(remark))));
     format!("{}\n{}", facts(&lines, width), nodes(&rollout.nodes, width))
 }
 
-/// The nodes of a rollout, in their order.
+/// Renders the nodes of a rollout in rollout order.
 pub(crate) fn nodes(nodes: &[RolloutNode], width: Option<u16>) -> String {
     if nodes.is_empty() {
         return String::new();
@@ -27,17 +27,17 @@ pub(crate) fn nodes(nodes: &[RolloutNode], width: Option<u16>) -> String {
         let differ = node.differ.map_or_else(|| "-".to_owned(), |count| count.to_string());
         vec![clean(&node.name), state(&node.state), differ]
     };
-    table(&["NODE", "STATE", "DIFFER"], nodes.iter().map(row).collect(), width)
+    table(&["NODE", "STATE", "DIFFERENCES"], nodes.iter().map(row).collect(), width)
 }
 
-/// What happens now, in a line.
+/// Formats the current progress as one line.
 pub(crate) fn line(rollout: &RolloutShown) -> String {
-    let is_at = |node: &&RolloutNode| !matches!(node.state.as_str(), "done" | "waiting" | "failed");
+    let is_active = |node: &&RolloutNode| !matches!(node.state.as_str(), "done" | "waiting" | "failed");
     let done = rollout.nodes.iter().filter(|node| node.state == "done").count();
-    let at = rollout.at.as_ref().map_or_else(String::new, |at| format!(": {}", clean(at)));
-    match rollout.nodes.iter().find(is_at) {
-        Some(node) => format!("{}: {}{at}", clean(&node.name), clean(&node.state)),
-        None => format!("{} of {} nodes done, {}{at}", done, rollout.nodes.len(), clean(&rollout.state)),
+    let activity = rollout.at.as_ref().map_or_else(String::new, |activity| format!(": {}", clean(activity)));
+    match rollout.nodes.iter().find(is_active) {
+        Some(node) => format!("{}: {}{activity}", clean(&node.name), clean(&node.state)),
+        None => format!("{} of {} nodes done, {}{activity}", done, rollout.nodes.len(), clean(&rollout.state)),
     }
 }
 
@@ -82,7 +82,7 @@ mod tests {
             rollout("failed", None, [("done", None), ("failed", Some(2)), waits]),
             rollout("finished", None, [("done", None); 3]),
         ];
-        let lines: Vec<String> = all.iter().map(|one| format!("{}\n", line(one))).collect();
+        let lines: Vec<String> = all.iter().map(|sample| format!("{}\n", line(sample))).collect();
         let failed = &mut all[9];
         failed.reason = Some(
             "n2, probing: reports/data does not start: /opt/reports/libtape.so cannot be loaded".to_owned(),

@@ -1,4 +1,4 @@
-//! Answers for the tests of their rendering.
+//! Sample API responses for the rendering tests.
 
 use api::{
     Alarm, Baseline, Database, GroupShown, NetworkShown, NodeShown, NodeState, NotReady, Phase, Quorum,
@@ -38,7 +38,7 @@ pub(crate) fn no_cluster() -> Status {
     }
 }
 
-/// Three nodes that are well, and one group.
+/// Three healthy nodes and one group.
 pub(crate) fn three_nodes() -> Status {
     let resource = |name: &str, kind: &str| ResourceShown {
         name: name.to_owned(),
@@ -78,7 +78,7 @@ pub(crate) fn three_nodes() -> Status {
     }
 }
 
-/// One of three is left.
+/// Only one of three nodes is up.
 pub(crate) fn no_quorum() -> Status {
     let mut status = three_nodes();
     status.leader = None;
@@ -97,7 +97,7 @@ pub(crate) fn no_quorum() -> Status {
     status
 }
 
-/// A node is down, another cannot run something, and the database complains.
+/// One node is down, another is not ready for a resource, and the cluster database has stopped.
 pub(crate) fn alarms() -> Status {
     let mut status = three_nodes();
     down(&mut status.nodes[2], 754_000);
@@ -122,7 +122,7 @@ pub(crate) fn alarms() -> Status {
     status
 }
 
-/// Names of 63 characters, and IPv6.
+/// Names of up to 63 characters, and IPv6 addresses.
 pub(crate) fn long_names() -> Status {
     let mut status = three_nodes();
     status.cluster = Some("c".repeat(63));
@@ -134,7 +134,7 @@ pub(crate) fn long_names() -> Status {
     status
 }
 
-/// An event of a node.
+/// A sample event logged by `node`.
 pub(crate) fn event(node: &str, seq: u64, revision: Option<u64>) -> EventRecord {
     EventRecord {
         seq,

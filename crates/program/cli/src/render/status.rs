@@ -1,11 +1,11 @@
-//! The status as text: who this is, what it can do, who is there, what needs a person.
+//! Renders the status: the connected node, quorum, nodes, groups and alarms.
 
 use super::{facts, groups, nodes, protection, wrap};
 use crate::paint::{Tone, clean, tone};
 use crate::table::table;
 use api::{Alarm, Phase, Quorum, Status};
 
-/// The status, for people.
+/// Renders the status.
 pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
     let mut blocks = vec![facts(&head(status), width)];
     if !status.nodes.is_empty() {
@@ -35,7 +35,7 @@ fn head(status: &Status) -> Vec<(&'static str, String)> {
     let mut lines =
         vec![("cluster", clean(&cluster)), ("node", format!("{}: {standing}", clean(&status.node)))];
     if status.standing.phase == Phase::Witness {
-        // Its clusters are in the sentence.
+        // A witness's status text already lists its clusters.
         lines.remove(0);
     }
     if status.cluster.is_some() {
@@ -45,7 +45,7 @@ fn head(status: &Status) -> Vec<(&'static str, String)> {
     if let Some(witness) = &status.quorum.witness {
         lines.push(("witness", clean(witness)));
     }
-    // `none` is a node without a cluster, and its first sentence says so.
+    // `none` means that the node has no cluster, which the node line already states.
     if let Some(reason) = status.database.reason.as_ref().filter(|_| status.database.state != "none") {
         let state = tone(&clean(&status.database.state), Tone::Bad);
         lines.push(("database", format!("{state}: {}", clean(reason))));
@@ -90,7 +90,7 @@ fn quorum_warning(status: &Status, width: Option<u16>) -> String {
     let Quorum { has, present, needed, .. } = status.quorum;
     if has && present <= needed && status.nodes.len() > 1 {
         let more = match status.nodes.len() == 2 && status.quorum.witness.is_none() {
-            true => "; a witness prevents that: `steadfast token create --witness`",
+            true => "; a witness prevents this: `steadfast token create --witness`",
             false => "",
         };
         let line = match status.nodes.as_slice() {
@@ -108,15 +108,15 @@ fn quorum_warning(status: &Status, width: Option<u16>) -> String {
 }
 
 fn not_ready(status: &Status, width: Option<u16>) -> String {
-    let of = |node: &api::NodeShown| {
+    let lines_of = |node: &api::NodeShown| {
         let name = clean(&node.name);
         let cannot = tone(&format!("{name} is not ready for"), Tone::Bad);
-        let lowered = tone(&format!("others go before {name} for"), Tone::Doubt);
+        let lowered = tone(&format!("other nodes are preferred to {name} for"), Tone::Doubt);
         let not_ready = nodes::not_ready(node).into_iter().map(move |what| format!("{cannot} {what}"));
         let lowered = nodes::lowered(node).into_iter().map(move |what| format!("{lowered} {what}"));
         not_ready.chain(lowered).map(|line| format!("{}\n", wrap(&line, width, 2)))
     };
-    status.nodes.iter().flat_map(of).collect()
+    status.nodes.iter().flat_map(lines_of).collect()
 }
 
 fn alarms(alarms: &[Alarm], width: Option<u16>) -> String {
@@ -126,14 +126,14 @@ fn alarms(alarms: &[Alarm], width: Option<u16>) -> String {
     let row = |alarm: &Alarm| {
         vec![tone(&alarm.event.to_string(), Tone::Bad), clean(&alarm.node), clean(&alarm.text)]
     };
-    table(&["ALARM", "NODE", "WHAT"], alarms.iter().map(row).collect(), width)
+    table(&["ALARM", "NODE", "MESSAGE"], alarms.iter().map(row).collect(), width)
 }
 
-/// What the node itself advises, else what explains the first alarm; and if an article is about any of them, who
-/// knows what mends it.
+/// Returns the node's own hint, or else the `explain` command for the first alarm. `doctor` is also suggested if
+/// an article covers any of the alarms.
 fn next(status: &Status) -> Option<String> {
     let is_known = status.alarms.iter().any(|alarm| ::articles::of_event(alarm.event).next().is_some());
-    let doctor = if is_known { "steadfast doctor, or: " } else { "" };
+    let doctor = if is_known { "steadfast doctor, or " } else { "" };
     let alarm = status.alarms.first().map(|alarm| format!("{doctor}steadfast explain {}", alarm.event));
     status.standing.next.as_deref().map(clean).or(alarm)
 }
@@ -145,8 +145,8 @@ mod tests {
     use crate::paint::paint;
     use crate::render::samples;
 
-    fn check_status(name: &str, given: &Status) {
-        check_screen(&format!("status_{name}.txt"), &status(given, Some(80)));
+    fn check_status(name: &str, sample: &Status) {
+        check_screen(&format!("status_{name}.txt"), &status(sample, Some(80)));
     }
 
     #[test]
@@ -176,8 +176,8 @@ mod tests {
 
     #[test]
     fn without_a_terminal_every_row_is_a_line() {
-        let given = samples::alarms();
-        let text = paint(&status(&given, None), false);
-        assert!(text.lines().any(|line| line.contains(&given.alarms[0].text)), "{text}");
+        let sample = samples::alarms();
+        let text = paint(&status(&sample, None), false);
+        assert!(text.lines().any(|line| line.contains(&sample.alarms[0].text)), "{text}");
     }
 }

@@ -1,55 +1,55 @@
-//! Resource types as text.
+//! Renders resource types.
 
 use super::{facts, lapse};
 use crate::paint::{Tone, clean, tone};
 use crate::table::table;
 use api::{ParameterShown, TypeOnNode, TypeShown};
 
-/// The types, a row each.
+/// Renders the types, one per row.
 pub(crate) fn list(types: &[TypeShown], width: Option<u16>) -> String {
-    let row = |shown: &TypeShown| vec![clean(&shown.name), nodes(shown)];
+    let row = |info: &TypeShown| vec![clean(&info.name), nodes(info)];
     table(&["TYPE", "NODES"], types.iter().map(row).collect(), width)
 }
 
-/// `n1, n2; not n3`: what a row has room for. Why not, `show` says.
-fn nodes(shown: &TypeShown) -> String {
-    let of = |wanted: Option<bool>| -> Vec<String> {
-        shown.nodes.iter().filter(|(_, on)| on.loadable == wanted).map(|(name, _)| clean(name)).collect()
+/// Summarizes availability as in `n1, n2; not n3`. `show` gives the reasons.
+fn nodes(info: &TypeShown) -> String {
+    let nodes_with = |wanted: Option<bool>| -> Vec<String> {
+        info.nodes.iter().filter(|(_, on)| on.loadable == wanted).map(|(name, _)| clean(name)).collect()
     };
     let words = [("", Some(true), Tone::Good), ("not ", Some(false), Tone::Bad), ("? ", None, Tone::Doubt)];
-    let some = words.into_iter().filter_map(|(word, wanted, how)| {
-        let names = of(wanted);
-        (!names.is_empty()).then(|| tone(&format!("{word}{}", names.join(", ")), how))
+    let parts = words.into_iter().filter_map(|(word, wanted, emphasis)| {
+        let names = nodes_with(wanted);
+        (!names.is_empty()).then(|| tone(&format!("{word}{}", names.join(", ")), emphasis))
     });
-    some.collect::<Vec<_>>().join("; ")
+    parts.collect::<Vec<_>>().join("; ")
 }
 
-/// One type, in full.
-pub(crate) fn show(shown: &TypeShown, width: Option<u16>) -> String {
-    let mut lines = vec![("type", clean(&shown.name))];
-    let texts = [("what", &shown.summary), ("", &shown.description), ("version", &shown.version)];
+/// Renders the details of one type.
+pub(crate) fn show(info: &TypeShown, width: Option<u16>) -> String {
+    let mut lines = vec![("type", clean(&info.name))];
+    let texts = [("summary", &info.summary), ("", &info.description), ("version", &info.version)];
     for (label, text) in texts {
         if let Some(text) = text.as_deref().map(str::trim).filter(|text| !text.is_empty()) {
             lines.push((label, clean(&text.split_whitespace().collect::<Vec<_>>().join(" "))));
         }
     }
-    for (name, on) in &shown.nodes {
-        lines.push(("on", format!("{}: {}", clean(name), standing(on))));
+    for (name, on) in &info.nodes {
+        lines.push(("node", format!("{}: {}", clean(name), standing(on))));
     }
-    if !shown.verbs.is_empty() {
+    if !info.verbs.is_empty() {
         let verb = |(verb, deadline): (&String, &Option<u64>)| match deadline {
             Some(ms) => format!("{} ({})", clean(verb), lapse(*ms)),
             None => clean(verb),
         };
-        lines.push(("can", shown.verbs.iter().map(verb).collect::<Vec<_>>().join(", ")));
+        lines.push(("operations", info.verbs.iter().map(verb).collect::<Vec<_>>().join(", ")));
     }
     let mut text = facts(&lines, width);
-    match shown.parameters.as_deref() {
-        None => text.push_str("\nno node says what its parameters are\n"),
-        Some([]) => text.push_str("\nit has no parameters\n"),
+    match info.parameters.as_deref() {
+        None => text.push_str("\nno node reported the parameters of this type\n"),
+        Some([]) => text.push_str("\nthis type has no parameters\n"),
         Some(parameters) => {
             text.push('\n');
-            let heads = ["PARAMETER", "VALUE", "DEFAULT", "MEANING"];
+            let heads = ["PARAMETER", "VALUE", "DEFAULT", "DESCRIPTION"];
             text.push_str(&table(&heads, parameters.iter().map(parameter).collect(), width));
         }
     }
@@ -59,23 +59,23 @@ pub(crate) fn show(shown: &TypeShown, width: Option<u16>) -> String {
 fn standing(on: &TypeOnNode) -> String {
     let reason = on.reason.as_deref().map(clean).unwrap_or_default();
     match on.loadable {
-        Some(true) => tone("can be used", Tone::Good),
-        Some(false) => format!("{}: {reason}", tone("cannot be used", Tone::Bad)),
-        None => format!("{}: {reason}", tone("not known", Tone::Doubt)),
+        Some(true) => tone("available", Tone::Good),
+        Some(false) => format!("{}: {reason}", tone("unavailable", Tone::Bad)),
+        None => format!("{}: {reason}", tone("unknown", Tone::Doubt)),
     }
 }
 
-fn parameter(of: &ParameterShown) -> Vec<String> {
-    let default = match (&of.default, of.required) {
+fn parameter(parameter: &ParameterShown) -> Vec<String> {
+    let default = match (&parameter.default, parameter.required) {
         (_, true) => "(required)".to_owned(),
         (Some(default), _) => clean(default),
         (None, _) => "-".to_owned(),
     };
-    let mut meaning = clean(&of.summary.split_whitespace().collect::<Vec<_>>().join(" "));
-    if let Some(newer) = &of.replaced_by {
+    let mut meaning = clean(&parameter.summary.split_whitespace().collect::<Vec<_>>().join(" "));
+    if let Some(newer) = &parameter.replaced_by {
         meaning.push_str(&format!(" (use `{}` instead)", clean(newer)));
     }
-    vec![clean(&of.name), clean(&of.kind), default, meaning]
+    vec![clean(&parameter.name), clean(&parameter.kind), default, meaning]
 }
 
 #[cfg(test)]

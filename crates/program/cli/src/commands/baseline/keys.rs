@@ -1,4 +1,4 @@
-//! Signers and their keys.
+//! `steadfast baseline signer`: signers and their keys.
 
 use crate::commands::{Format, duration};
 use crate::context::Context;
@@ -15,49 +15,50 @@ use model::stored::BaselineSignature;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What to do with signers.
+/// The `baseline signer` subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Make a key for a signer, into files that their owner alone can read
+    /// Generate a key pair for a signer
     ///
-    /// It asks no node. NAME.key stays with its owner; what `add` takes is in NAME.pub.
+    /// The files are readable only by their owner, and no node is contacted. Keep NAME.key private, and pass the
+    /// contents of NAME.pub to `steadfast baseline signer add`.
     New {
-        /// Who
+        /// Signer name
         #[arg(value_name = "NAME")]
         name: String,
-        /// Into this folder
+        /// Directory in which to write the key files
         #[arg(long, value_name = "DIR", default_value = ".")]
         out: PathBuf,
     },
     Add(Add),
-    /// List who may sign
+    /// List the enrolled signers
     List(Format),
-    /// Remove somebody who may sign
+    /// Remove a signer
     Remove {
-        /// Who
+        /// Signer name
         #[arg(value_name = "NAME")]
         name: String,
     },
 }
 
-/// Enrol somebody who may sign
+/// Enrol a signer
 ///
-/// The first signer is the cluster itself, which is enrolled with the first baseline. Once there are two, what is
-/// taken back needs both.
+/// The cluster itself is enrolled as the first signer when the first baseline is installed. Once two signers are
+/// enrolled, a downgrade requires both signatures.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Add {
-    /// Who
+    /// Signer name
     #[arg(value_name = "NAME")]
     name: String,
-    /// The public key, as it is in NAME.pub
+    /// Public key of the signer (the contents of NAME.pub)
     #[arg(long, value_name = "KEY")]
     public_key: String,
-    /// For how long, such as 365d [default: until it is removed]
+    /// Validity period, such as 365d [default: until the signer is removed]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
 }
 
-/// A private key, as it is in a file: `NAME SEED`.
+/// A signer's private key. The file format is `NAME SEED`.
 pub(crate) struct Key {
     name: String,
     seed: String,
@@ -65,10 +66,10 @@ pub(crate) struct Key {
 
 impl Key {
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let another = "steadfast baseline signer new NAME";
-        let text = files::read_text(path, "the key", 4 << 10).map_err(|failure| failure.next(another))?;
+        let hint = "steadfast baseline signer new NAME";
+        let text = files::read_text(path, "the key", 4 << 10).map_err(|failure| failure.next(hint))?;
         let failed = |why: &str| {
-            Failure::new(format!("{} is no key of a signer", path.display())).because(why).next(another)
+            Failure::new(format!("{} is not a signer key", path.display())).because(why).next(hint)
         };
         let (name, seed) = text.trim().split_once(' ').ok_or_else(|| failed("expected a name and a key"))?;
         signature::public_key(seed).map_err(|error| failed(&error.to_string()))?;
@@ -113,14 +114,14 @@ pub(super) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
 fn new(name: &str, out: &Path, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
     if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(is_plain) {
-        return Err(Failure::usage(format!("`{name}` is no name for a signer"))
+        return Err(Failure::usage(format!("invalid signer name `{name}`"))
             .because("expected 1 to 64 letters, digits, `.`, `_`, `-` and `@`"));
     }
     let mut seed = [0_u8; 32];
-    let failed = |error: &dyn std::fmt::Display| Failure::new("cannot make a key").because(error);
+    let failed = |error: &dyn std::fmt::Display| Failure::new("cannot generate a key").because(error);
     let filled = rustix::rand::getrandom(&mut seed, rustix::rand::GetRandomFlags::empty());
     if filled.map_err(|error| failed(&std::io::Error::from(error)))? != seed.len() {
-        return Err(failed(&"the system gave too few random bytes"));
+        return Err(failed(&"the kernel returned too few random bytes"));
     }
     let seed = STANDARD.encode(seed);
     let public_key = signature::public_key(&seed).map_err(|error| failed(&error))?;
@@ -134,23 +135,23 @@ fn new(name: &str, out: &Path, context: &mut Context<'_>) -> Result<Exit, Failur
     Ok(Exit::Done)
 }
 
-/// By the clock of this machine.
+/// Returns whether the timestamp `at` has passed, according to the local clock.
 fn is_over(at: &str) -> bool {
     at.parse::<jiff::Timestamp>().is_ok_and(|at| at <= jiff::Timestamp::now())
 }
 
 fn listed(signers: &[SignerShown], width: Option<u16>) -> String {
     if signers.is_empty() {
-        return "no signers; the cluster itself is enrolled with the first baseline\n".to_owned();
+        return "no signers; the cluster is enrolled when the first baseline is installed\n".to_owned();
     }
-    let row = |shown: &SignerShown| {
-        let key = if shown.held_by_cluster { "the cluster's" } else { "a person's" };
-        let expires = match &shown.expires {
+    let row = |signer: &SignerShown| {
+        let key = if signer.held_by_cluster { "cluster" } else { "personal" };
+        let expires = match &signer.expires {
             None => "never".to_owned(),
             Some(at) if is_over(at) => format!("expired {}", clean(at)),
             Some(at) => clean(at),
         };
-        vec![clean(&shown.name), key.to_owned(), expires, clean(&shown.by), clean(&shown.public_key)]
+        vec![clean(&signer.name), key.to_owned(), expires, clean(&signer.by), clean(&signer.public_key)]
     };
     table(&["NAME", "KEY", "EXPIRES", "ENROLLED BY", "PUBLIC KEY"], signers.iter().map(row).collect(), width)
 }

@@ -1,7 +1,7 @@
-//! Making baselines: what nodes have, what an earlier one had, what is put up with for a while.
+//! The commands that create a baseline: `capture`, `raise`, `rollback`, `waive` and `sign`.
 //!
-//! The node writes the text, keys of people sign it here and never leave this machine, and the cluster adds its own
-//! signature when the text is installed.
+//! The node drafts the text. Personal keys sign it locally and never leave this machine. The cluster adds its own
+//! signature when the baseline is installed.
 
 use super::keys::Key;
 use crate::commands::{duration, repair, rollout};
@@ -20,14 +20,14 @@ use model::{AbsolutePath, NodeName};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What a node takes in one request.
+/// The maximum size of a request that a node accepts.
 const BYTES_MAX: u64 = 4 << 20;
 
-/// Validate what nodes have now: they are measured by it from then on
+/// Capture the current components of the nodes as the new baseline
 ///
-/// Capture when everything works on all nodes. Where nodes differ, it is refused until somebody says whose files are
-/// right. What it takes back (an older file, one of which nobody can say which way it went) needs a reason and, once
-/// two may sign, a second signature.
+/// Capture a baseline when all services work on all nodes; nodes are compared with it from then on. If the nodes
+/// differ, the capture is rejected until --from selects the reference node. A downgrade (an older file, or a change
+/// whose direction cannot be determined) requires --reason and, once two signers are enrolled, a second signature.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Capture {
     #[command(flatten)]
@@ -38,12 +38,13 @@ pub(crate) struct Capture {
     options: SigningOptions,
 }
 
-/// Validate what nodes have now, if nothing of it goes back
+/// Capture a new baseline, provided that no component is downgraded
 ///
-/// For after an ordinary update. With --file it installs a baseline that was written with --out and signed.
+/// Use this command after a routine update. With --file, it installs a baseline that was written with --out and
+/// then signed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Raise {
-    /// Install the baseline in this file, with the signatures in it
+    /// Install the baseline and the signatures from this file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "right", "out"])]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -54,32 +55,32 @@ pub(crate) struct Raise {
     options: SigningOptions,
 }
 
-/// Go back to the files of an earlier baseline
+/// Roll back to the files of an earlier baseline
 ///
-/// One node after the other gets them back, as by `steadfast repair`, and is measured by them from then on. What the
-/// cluster went back from counts as withdrawn, though it is newer.
+/// The files are restored on one node at a time, as in `steadfast repair`, and each node is compared with them from
+/// then on. The versions that were rolled back count as withdrawn, although they are newer.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rollback {
-    /// To this one [default: the latest before the present one that had other files]
+    /// Baseline to roll back to [default: the most recent earlier baseline with different files]
     #[arg(long, value_name = "NUMBER")]
     to: Option<u64>,
     #[command(flatten)]
     options: SigningOptions,
-    /// For how long each node is watched before the next one begins
+    /// Time to observe each node before continuing with the next
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
     soak: Duration,
-    /// Do not wait until every node has them
+    /// Do not wait for the rollback to finish
     #[arg(long)]
     no_wait: bool,
 }
 
-/// Put up with differences of a file for a while
+/// Temporarily accept differences from the baseline in specific files
 #[derive(Debug, clap::Args)]
 pub(crate) struct Waive {
-    /// Which files
+    /// Files to which the waiver applies
     #[arg(value_name = "PATH", required = true)]
     paths: Vec<AbsolutePath>,
-    /// Only on this node
+    /// Limit the waiver to this node
     #[arg(long, value_name = "NODE")]
     node: Option<NodeName>,
     #[command(flatten)]
@@ -88,64 +89,64 @@ pub(crate) struct Waive {
 
 /// Sign a baseline that was written with --out
 ///
-/// It asks no node: a key need not be on a machine of the cluster.
+/// No node is contacted, so the key does not need to be on a cluster machine.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Sign {
-    /// The baseline; the signature is added to it
+    /// Baseline file; the signature is added to this file
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The key of a signer
+    /// Private key file of a signer (can be repeated)
     #[arg(long, value_name = "FILE", required = true)]
     key: Vec<PathBuf>,
 }
 
-/// Out of what.
+/// The nodes from which a baseline is captured.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct From {
-    /// Out of what these nodes have, which may be given several times [default: all]
+    /// Capture from this node (can be repeated) [default: all nodes]
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<NodeName>,
-    /// Whose files are right, where nodes differ
+    /// Reference node, whose files are used where the nodes differ
     #[arg(long = "from", value_name = "NODE")]
     right: Option<NodeName>,
 }
 
-/// Rules that go with it.
+/// The package rules that are stored with a baseline.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Rules {
-    /// The oldest version of a package that is fit for use
+    /// Set a floor: the oldest acceptable version of a package
     #[arg(long, value_name = "PACKAGE=VERSION", value_parser = floor)]
     floor: Vec<FloorShown>,
-    /// Take a floor away again
+    /// Remove the floor of a package
     #[arg(long, value_name = "PACKAGE")]
     drop_floor: Vec<String>,
-    /// The second package is to be installed after the first, since its files are the newer ones
+    /// Require package THEN to be installed after package FIRST, because its files are newer
     #[arg(long, value_name = "FIRST,THEN", value_parser = order)]
     order: Vec<OrderShown>,
-    /// Take such a rule away again
+    /// Remove an installation order rule
     #[arg(long, value_name = "FIRST,THEN", value_parser = order)]
     drop_order: Vec<OrderShown>,
 }
 
-/// How it is made.
+/// The options for justifying, signing and installing a baseline.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct SigningOptions {
-    /// Why
+    /// Reason for the change, recorded in the baseline
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// For how long what it lets through may stay so, such as 7d [default: 30d]
+    /// Validity period of the downgrades and waivers, such as 7d [default: 30d]
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     hold: Option<Duration>,
-    /// Sign with this key too, which may be given several times
+    /// Also sign with this private key file (can be repeated)
     #[arg(long, value_name = "FILE")]
     key: Vec<PathBuf>,
-    /// The cluster itself does not sign
+    /// Do not add the cluster's own signature
     #[arg(long)]
     without_cluster: bool,
-    /// Write it into this file, to be signed, and install nothing
+    /// Write the baseline to this file for signing instead of installing it
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Say what would change, and change nothing; exit code 3 if something would
+    /// Show the changes without applying them; exit with code 3 if there are any
     #[arg(long)]
     dry_run: bool,
 }
@@ -183,8 +184,8 @@ fn wish(kind: BaselineKind, from: From, rules: Rules, options: &SigningOptions) 
 }
 
 pub(super) async fn capture(args: Capture, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let wish = wish(BaselineKind::Capture, args.from, args.rules, &args.options);
-    make(wish, args.options, context).await
+    let request = wish(BaselineKind::Capture, args.from, args.rules, &args.options);
+    make(request, args.options, context).await
 }
 
 pub(super) async fn raise(args: Raise, context: &mut Context<'_>) -> Result<Exit, Failure> {
@@ -193,14 +194,14 @@ pub(super) async fn raise(args: Raise, context: &mut Context<'_>) -> Result<Exit
         add_signatures(&mut signed, &args.options.key)?;
         return install(signed, &args.options, context).await;
     }
-    let wish = wish(BaselineKind::Raise, args.from, args.rules, &args.options);
-    make(wish, args.options, context).await
+    let request = wish(BaselineKind::Raise, args.from, args.rules, &args.options);
+    make(request, args.options, context).await
 }
 
 pub(super) async fn rollback(args: Rollback, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let mut wish = wish(BaselineKind::Rollback, From::default(), Rules::default(), &args.options);
-    wish.to = args.to;
-    let target = match draft(wish, &args.options, context).await? {
+    let mut rollback = wish(BaselineKind::Rollback, From::default(), Rules::default(), &args.options);
+    rollback.to = args.to;
+    let target = match draft(rollback, &args.options, context).await? {
         Drafted::Signed(signed) => BaselineInstall { signed, cluster_signs: !args.options.without_cluster },
         Drafted::Over(exit) => return Ok(exit),
     };
@@ -211,46 +212,46 @@ pub(super) async fn rollback(args: Rollback, context: &mut Context<'_>) -> Resul
 }
 
 pub(super) async fn waive(args: Waive, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let mut wish = wish(BaselineKind::Rules, From::default(), Rules::default(), &args.options);
-    wish.waive = args.paths.iter().map(ToString::to_string).collect();
-    wish.waive_on = args.node.map(|node| node.to_string());
-    make(wish, args.options, context).await
+    let mut request = wish(BaselineKind::Rules, From::default(), Rules::default(), &args.options);
+    request.waive = args.paths.iter().map(ToString::to_string).collect();
+    request.waive_on = args.node.map(|node| node.to_string());
+    make(request, args.options, context).await
 }
 
 async fn make(
-    wish: BaselineWish,
+    request: BaselineWish,
     options: SigningOptions,
     context: &mut Context<'_>,
 ) -> Result<Exit, Failure> {
-    match draft(wish, &options, context).await? {
+    match draft(request, &options, context).await? {
         Drafted::Signed(signed) => install(signed, &options, context).await,
         Drafted::Over(exit) => Ok(exit),
     }
 }
 
-/// What became of a baseline that is wanted.
+/// The result of drafting a baseline.
 enum Drafted {
-    /// It is to be installed.
+    /// The draft is ready to be installed.
     Signed(SignedText),
-    /// That was all that was wanted.
+    /// The command is complete: a dry run, `--out`, or nothing to change.
     Over(Exit),
 }
 
 async fn draft(
-    wish: BaselineWish,
+    request: BaselineWish,
     options: &SigningOptions,
     context: &mut Context<'_>,
 ) -> Result<Drafted, Failure> {
     let width = context.out.width();
-    let draft = context.client()?.baseline_draft(&wish).await?;
-    // Another signature under the same is something new.
+    let draft = context.client()?.baseline_draft(&request).await?;
+    // An additional signature on identical content still counts as a change.
     if draft.needless
         && options.key.is_empty()
         && options.out.is_none()
-        && wish.kind != BaselineKind::Rollback
+        && request.kind != BaselineKind::Rollback
     {
-        let present = draft.generation.saturating_sub(1);
-        context.out.say(&format!("baseline {present} says all of this already; nothing was changed"));
+        let current = draft.generation.saturating_sub(1);
+        context.out.say(&format!("baseline {current} is already up to date; nothing was changed"));
         return Ok(Drafted::Over(Exit::Done));
     }
     context.out.data(&baseline::draft(&draft, width))?;
@@ -292,7 +293,7 @@ fn add_signatures(signed: &mut SignedText, keys: &[PathBuf]) -> Result<(), Failu
     for path in keys {
         let key = Key::read(path)?;
         let signature = key.sign(&signed.text)?;
-        signed.signatures.retain(|one| one.signer != signature.signer);
+        signed.signatures.retain(|existing| existing.signer != signature.signer);
         signed.signatures.push(SignatureShown { signer: signature.signer, signature: signature.signature });
     }
     Ok(())
@@ -301,12 +302,12 @@ fn add_signatures(signed: &mut SignedText, keys: &[PathBuf]) -> Result<(), Failu
 fn read(path: &std::path::Path) -> Result<SignedText, Failure> {
     let text = files::read_text(path, "the baseline", BYTES_MAX)?;
     let failed = || {
-        Failure::new(format!("{} is no baseline", path.display()))
+        Failure::new(format!("{} is not a valid baseline file", path.display()))
             .next("steadfast baseline capture --out FILE")
     };
     let signed: SignedText =
         serde_json::from_slice(text.as_bytes()).map_err(|error| failed().because(error))?;
-    // What it is of is the node's to judge; that it is one at all can be said here.
+    // Only the format is checked here. The node validates the content.
     let inner = SignedBaseline { text: signed.text.clone(), signatures: Vec::new() };
     inner.baseline().map_err(|error| failed().because(error))?;
     Ok(signed)
@@ -317,10 +318,10 @@ fn write(path: &std::path::Path, signed: &SignedText) -> Result<(), Failure> {
         Failure::new(format!("cannot write {}", path.display())).because(error)
     };
     let text = serde_json::to_string_pretty(signed).map_err(|error| failed(&error))?;
-    // Beside it and then in its place: what was signed before is not lost half-way.
-    let folder =
-        path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(std::path::Path::new("."));
-    let mut file = tempfile::NamedTempFile::new_in(folder).map_err(|error| failed(&error))?;
+    // Write a temporary file and rename it, so that an interrupted write cannot lose earlier signatures.
+    let dir =
+        path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(std::path::Path::new("."));
+    let mut file = tempfile::NamedTempFile::new_in(dir).map_err(|error| failed(&error))?;
     std::io::Write::write_all(&mut file, format!("{text}\n").as_bytes()).map_err(|error| failed(&error))?;
     file.persist(path).map_err(|error| failed(&error))?;
     Ok(())
@@ -330,7 +331,7 @@ pub(super) fn sign(args: &Sign, context: &mut Context<'_>) -> Result<Exit, Failu
     let mut signed = read(&args.file)?;
     add_signatures(&mut signed, &args.key)?;
     write(&args.file, &signed)?;
-    let names: Vec<String> = signed.signatures.iter().map(|one| clean(&one.signer)).collect();
+    let names: Vec<String> = signed.signatures.iter().map(|signature| clean(&signature.signer)).collect();
     context.out.say(&format!("{} is signed by {}", args.file.display(), names.join(", ")));
     Ok(Exit::Done)
 }

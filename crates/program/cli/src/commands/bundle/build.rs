@@ -1,4 +1,4 @@
-//! `steadfast bundle build`: a folder becomes a signed file.
+//! `steadfast bundle build`: builds a signed bundle from a directory.
 
 use crate::commands::baseline::Key;
 use crate::context::Context;
@@ -11,25 +11,26 @@ use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
-/// Make a signed bundle out of a folder
+/// Build a signed bundle from a directory
 ///
-/// The folder has `bundle.toml` (name, version, reason, rules), `files/` (laid over `/` as it is) and
-/// `packages/` (`*.deb`, `*.rpm`). The same folder, key and --made give the same bytes.
+/// The directory contains `bundle.toml` (name, version, reason, rules), `files/` (a tree that is installed relative
+/// to `/`) and `packages/` (`*.deb`, `*.rpm`). The build is reproducible: the same directory, key and --made
+/// produce an identical bundle.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The folder
+    /// Source directory
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// Sign with the key of a signer, which may be given several times
+    /// Private key file of a signer (can be repeated)
     #[arg(long, value_name = "FILE", required = true)]
     key: Vec<PathBuf>,
-    /// Into this file [default: NAME-VERSION.bundle]
+    /// Output file [default: NAME-VERSION.bundle]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// For the cluster of this id, or `any` [default: the cluster of the node that answers]
+    /// ID of the target cluster, or `any` [default: the cluster of the connected node]
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
-    /// When it was made, as RFC 3339 [default: now]
+    /// Creation time to record, in RFC 3339 format [default: now]
     #[arg(long, value_name = "TIME")]
     made: Option<Timestamp>,
 }
@@ -39,7 +40,7 @@ pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     let cluster = match args.cluster.as_deref() {
         Some("any") => None,
         Some(id) => Some(id.parse().map_err(|error| {
-            Failure::usage(format!("`{id}` is no id of a cluster"))
+            Failure::usage(format!("invalid cluster ID `{id}`"))
                 .because(error)
                 .next("steadfast baseline show --signed")
         })?),
@@ -63,33 +64,33 @@ pub(super) fn now() -> Timestamp {
     Timestamp::from_unix_ms(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0))
 }
 
-/// The id stands in every baseline.
+/// Reads the cluster ID from the current baseline; every baseline contains it.
 async fn of_node(context: &Context<'_>) -> Result<ClusterId, Failure> {
     let unknown =
-        |failure: Failure| failure.because("a bundle is made for one cluster, unless --cluster says `any`");
-    let asked = context.client()?.baseline(&api::BaselineQuery { generation: None }).await;
-    let shown = asked.map_err(|error| unknown(error.into()))?;
-    let signed = model::stored::SignedBaseline { text: shown.signed.text, signatures: Vec::new() };
+        |failure: Failure| failure.because("the cluster ID is required; specify --cluster ID or --cluster any");
+    let response = context.client()?.baseline(&api::BaselineQuery { generation: None }).await;
+    let current = response.map_err(|error| unknown(error.into()))?;
+    let signed = model::stored::SignedBaseline { text: current.signed.text, signatures: Vec::new() };
     let baseline =
-        signed.baseline().map_err(|error| Failure::new("the baseline cannot be read").because(error))?;
+        signed.baseline().map_err(|error| Failure::new("cannot read the baseline").because(error))?;
     Ok(baseline.cluster)
 }
 
-fn wrong(folder: &Path, error: &FolderError) -> Failure {
-    Failure::new(format!("{} is no bundle yet", folder.display())).because(error)
+fn wrong(dir: &Path, error: &FolderError) -> Failure {
+    Failure::new(format!("cannot build a bundle from {}", dir.display())).because(error)
 }
 
-/// Beside it and then in its place: half a bundle is none.
+/// Writes a temporary file and renames it, so that `out` never holds a partial bundle.
 fn write(out: &Path, signed: &SignedBundle, filled: &folder::Filled) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| {
         Failure::new(format!("cannot write {}", out.display())).because(error)
     };
-    let folder = out.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut file = tempfile::NamedTempFile::new_in(folder).map_err(|error| failed(&error))?;
+    let dir = out.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let mut file = tempfile::NamedTempFile::new_in(dir).map_err(|error| failed(&error))?;
     let mut buffer = BufWriter::new(file.as_file_mut());
     let mut open = |hash: &model::ContentHash| {
         let path =
-            filled.sources.get(hash).ok_or_else(|| std::io::Error::other(format!("{hash} is lost")))?;
+            filled.sources.get(hash).ok_or_else(|| std::io::Error::other(format!("no source file for {hash}")))?;
         Ok(Box::new(File::open(path)?) as Box<dyn std::io::Read>)
     };
     let written = bundle::write::write(signed, &mut buffer, &mut open).and_then(|()| buffer.flush());

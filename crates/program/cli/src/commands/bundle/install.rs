@@ -1,4 +1,4 @@
-//! `steadfast bundle install`: a bundle goes to a node, which says what it would change, and then to all of them.
+//! `steadfast bundle install`: uploads a bundle to one node, shows the resulting changes, and starts the rollout.
 
 use super::look;
 use crate::commands::baseline::Key;
@@ -11,20 +11,20 @@ use crate::render::baseline;
 use api::{BaselineInstall, BundleInstall, SignatureShown, SignedText};
 use std::path::PathBuf;
 
-/// Bring what is in a bundle to all nodes, one after the other
+/// Install a bundle on all nodes, one at a time
 ///
-/// Each node in its turn, as by `steadfast repair`. It is refused before anything is changed if nobody who may has
-/// signed it, if it or a later version of it was installed already, if it comes in the wrong order, if something of it
-/// is below its floor, or if it would put something older over something newer.
+/// Nodes are updated as in `steadfast repair`. The bundle is rejected before any change is made if no authorized
+/// signer has signed it, if this or a later version is already installed, if it violates the installation order, if
+/// any of its contents is below a floor, or if it would overwrite a newer version with an older one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The bundle
+    /// Bundle file
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Sign what comes of it with this key too, which may be given several times
+    /// Also sign the resulting baseline with this private key file (can be repeated)
     #[arg(long, value_name = "FILE")]
     key: Vec<PathBuf>,
-    /// The cluster itself does not sign
+    /// Do not add the cluster's own signature
     #[arg(long)]
     without_cluster: bool,
     #[command(flatten)]
@@ -32,14 +32,14 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    // What is no bundle at all does not travel.
+    // Reject a file that is not a bundle before uploading it.
     look::opened(&args.file)?;
     let keys = args.key.iter().map(|path| Key::read(path)).collect::<Result<Vec<Key>, Failure>>()?;
     let client = context.client()?;
     let offered = client.bundle_offer(args.file).await?;
-    let what = format!("{} {}", clean(&offered.name), clean(&offered.version));
+    let title = format!("{} {}", clean(&offered.name), clean(&offered.version));
     context.out.say(&format!(
-        "{what}: {} (signed by {})",
+        "{title}: {} (signed by {})",
         clean(&offered.reason),
         offered.signers.iter().map(|name| clean(name)).collect::<Vec<_>>().join(", ")
     ));
@@ -56,9 +56,9 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     }
     let target = BaselineInstall { signed, cluster_signs: !args.without_cluster };
     let request = BundleInstall { bundle: offered.signed, target, soak_s: args.options.soak.as_secs() };
-    let begun = client.bundle_install(&request).await?;
-    context.out.say(&clean(&begun.text));
-    match begun.id {
+    let started = client.bundle_install(&request).await?;
+    context.out.say(&clean(&started.text));
+    match started.id {
         Some(_) if !args.options.no_wait => rollout::follow(context).await,
         _ => Ok(Exit::Done),
     }

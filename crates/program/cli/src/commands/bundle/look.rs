@@ -1,4 +1,4 @@
-//! `steadfast bundle inspect` and `verify`: what is in a file, and whether it is to be trusted.
+//! `steadfast bundle inspect` and `verify`: show the contents of a bundle and check its signatures.
 
 use super::build::now;
 use crate::commands::Format;
@@ -15,25 +15,25 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// Show what a bundle says that it brings
+/// Show the contents of a bundle without verifying it
 ///
-/// It asks no node, and believes whoever made it: `verify` does not.
+/// No node is contacted and the signatures are not checked. Use `steadfast bundle verify` to check them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Inspect {
-    /// The bundle
+    /// Bundle file
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
     format: Format,
 }
 
-/// Say whether a bundle is signed by somebody who may, and whole
+/// Verify the integrity of a bundle and that an authorized signer has signed it
 #[derive(Debug, clap::Args)]
 pub(crate) struct Verify {
-    /// The bundle
+    /// Bundle file
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Signed with this key, as it is in NAME.pub [default: by any signer of the cluster, which is asked]
+    /// Public key to verify against (the contents of NAME.pub) [default: the signers enrolled in the cluster]
     #[arg(long, value_name = "KEY")]
     public_key: Option<String>,
 }
@@ -49,13 +49,13 @@ pub(super) fn opened(path: &Path) -> Result<Opened<Reader>, Failure> {
 }
 
 fn refused(path: &Path, error: &BundleError) -> Failure {
-    Failure::new(format!("{} is refused", path.display())).because(error)
+    Failure::new(format!("bundle {} was rejected", path.display())).because(error)
 }
 
 pub(super) fn inspect(args: &Inspect, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let opened = opened(&args.file)?;
     let bundle = opened.claimed().map_err(|error| refused(&args.file, &error))?;
-    let signers = opened.signed().signatures.iter().map(|one| clean(&one.signer)).collect::<Vec<_>>();
+    let signers = opened.signed().signatures.iter().map(|signature| clean(&signature.signer)).collect::<Vec<_>>();
     if args.format.json {
         context.out.json(&bundle)?;
     } else {
@@ -71,8 +71,8 @@ pub(super) async fn verify(args: Verify, context: &mut Context<'_>) -> Result<Ex
         Some(key) => {
             baselines::signature::check_public_key(key.trim())
                 .map_err(|error| Failure::usage(error.to_string()))?;
-            // Whoever is named: what counts is the key.
-            let names = opened.signed().signatures.iter().map(|one| one.signer.clone());
+            // Accept any signer name: only the key matters.
+            let names = opened.signed().signatures.iter().map(|signature| signature.signer.clone());
             names.map(|name| (name, record(key.trim(), None))).collect()
         }
         None => of_cluster(context).await?,
@@ -82,7 +82,7 @@ pub(super) async fn verify(args: Verify, context: &mut Context<'_>) -> Result<Ex
     opened.take(&bundle, &mut only_look).map_err(|error| refused(&args.file, &error))?;
     let names: Vec<String> = good.iter().map(|name| clean(name)).collect();
     context.out.say(&format!(
-        "{} {} is whole, and signed by {}",
+        "{} {} is intact and signed by {}",
         bundle.name,
         bundle.version,
         names.join(", ")
@@ -97,10 +97,10 @@ fn record(key: &str, expires: Option<Timestamp>) -> SignerRecord {
 
 async fn of_cluster(context: &Context<'_>) -> Result<BTreeMap<String, SignerRecord>, Failure> {
     let signers = context.client()?.signers().await?;
-    let one = |it: api::SignerShown| {
-        // A time that this version cannot read is none that has come.
-        let expires = it.expires.as_deref().and_then(|at| at.parse().ok());
-        (it.name, record(&it.public_key, expires))
+    let entry = |signer: api::SignerShown| {
+        // An expiry time that this version cannot parse is treated as not yet reached.
+        let expires = signer.expires.as_deref().and_then(|at| at.parse().ok());
+        (signer.name, record(&signer.public_key, expires))
     };
-    Ok(signers.into_iter().map(one).collect())
+    Ok(signers.into_iter().map(entry).collect())
 }

@@ -1,7 +1,7 @@
-//! Runs the resolutions that are safe: the same commands that a person would type, in this process.
+//! `steadfast doctor --fix`: runs the safe resolutions in this process, as if an administrator had typed them.
 //!
-//! After each one the cluster is looked at again, because one resolution often does for several articles. Nothing is
-//! run twice, so it comes to an end whatever the commands do.
+//! The cluster is examined again after each command, because one resolution often resolves several articles. No
+//! command runs twice, so the loop terminates whatever the commands do.
 
 use super::{Args, Examination, look, show};
 use crate::args::Cli;
@@ -15,11 +15,11 @@ use clap::Parser;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long what was treated may take to be well: a group is started, and nodes look at their files every two seconds
-/// and tell each other. A command that takes longer waits by itself.
+/// The time allowed for a fix to take effect: a group has to start, and nodes scan their files every two seconds
+/// and exchange the results. Commands that take longer wait for completion themselves.
 const SETTLED_MAX: Duration = Duration::from_secs(30);
 
-/// Between two looks.
+/// The interval between examinations.
 const LOOK: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(
@@ -47,7 +47,7 @@ pub(super) async fn run(
         return Err(silence.into());
     }
     context.out.say(&render::outcome(&found.matches, !ran.is_empty()));
-    let has_failed = ran.iter().any(|one| one.exit != Exit::Done.code());
+    let has_failed = ran.iter().any(|done| done.exit != Exit::Done.code());
     Ok(match () {
         () if found.matches.is_empty() => Exit::Done,
         () if has_failed => Exit::Failed,
@@ -55,50 +55,50 @@ pub(super) async fn run(
     })
 }
 
-/// The first command that nobody has to decide on, and that was not run yet.
+/// Returns the first command that needs no administrator's decision and has not been run yet, with its article ID.
 fn next(found: &Examination, ran: &[Ran]) -> Option<(&'static str, Command)> {
-    let of = |one: &articles::Diagnosis| {
-        let safe = one.actions.iter().filter(|action| !action.decide);
+    let safe_command = |diagnosis: &articles::Diagnosis| {
+        let safe = diagnosis.actions.iter().filter(|action| !action.decide);
         let mut commands = safe.flat_map(|action| action.commands.clone());
-        let command = commands.find(|command| ran.iter().all(|one| one.command != command.to_string()))?;
-        Some((one.article.id.as_str(), command))
+        let command = commands.find(|command| ran.iter().all(|done| done.command != command.to_string()))?;
+        Some((diagnosis.article.id.as_str(), command))
     };
-    found.matches.iter().find_map(of)
+    found.matches.iter().find_map(safe_command)
 }
 
-/// Does what the line says, as if somebody had typed it.
+/// Parses and runs `command` as if it had been typed.
 async fn execute(command: &Command, context: &mut Context<'_>) -> Result<Exit, Failure> {
     let line = ["steadfast"].into_iter().chain(command.0.iter().map(String::as_str));
     let cli = Cli::try_parse_from(line).map_err(|error| {
         let why = error.to_string();
-        Failure::new(format!("this version cannot do `{command}`"))
+        Failure::new(format!("this version does not support `{command}`"))
             .because(why.lines().next().unwrap_or_default())
     })?;
-    // In a box, because a command may not contain itself.
+    // Boxed, because `dispatch` is recursive here and a future cannot contain itself.
     Box::pin(crate::commands::dispatch(cli.command, context)).await
 }
 
-/// Looks until nothing is on its way, and what was treated is well or has had its time. A rollout that goes on has all
-/// the time that it takes: it ends by itself, or stops and says why.
+/// Polls until no group is pending and the fixed articles no longer match, or until `SETTLE_TIMEOUT` expires.
+/// A running rollout suspends the timeout, because it either finishes or stops with a reason.
 async fn settled(args: &Args, ran: &[Ran], context: &Context<'_>) -> Result<Examination, Failure> {
-    let mut began = Instant::now();
+    let mut started = Instant::now();
     loop {
         if context
             .client()?
             .rollout()
             .await
-            .is_ok_and(|rollout| rollout.is_some_and(|it| it.state == "running"))
+            .is_ok_and(|rollout| rollout.is_some_and(|current| current.state == "running"))
         {
-            began = Instant::now();
+            started = Instant::now();
             sleep(LOOK).await;
             continue;
         }
         let found = look(args.only, context).await?;
         let groups = found.status.iter().flat_map(|status| &status.groups);
         let is_moving = groups.into_iter().any(|group| group.state == "pending");
-        let treated = |id: &str| ran.iter().any(|one| one.exit == Exit::Done.code() && one.article == id);
-        let is_ill = found.matches.iter().any(|one| treated(&one.article.id));
-        if !(is_moving || is_ill) || began.elapsed() > SETTLED_MAX {
+        let treated = |id: &str| ran.iter().any(|done| done.exit == Exit::Done.code() && done.article == id);
+        let still_matches = found.matches.iter().any(|diagnosis| treated(&diagnosis.article.id));
+        if !(is_moving || still_matches) || started.elapsed() > SETTLED_MAX {
             return Ok(found);
         }
         sleep(LOOK).await;

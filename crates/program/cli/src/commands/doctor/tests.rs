@@ -1,4 +1,4 @@
-//! From a node's answers to articles, and from articles to commands that this program has.
+//! Tests that node responses match the right articles, and that articles name valid commands.
 
 use super::facts::{Answers, facts, silence};
 use crate::args::Cli;
@@ -39,7 +39,7 @@ fn event(node: &str, id: u32, fields: &serde_json::Value) -> EventRecord {
     EventRecord { id, fields, ..samples::event(node, 1, None) }
 }
 
-/// What is left when an option pack was unpacked on n2 and n3.
+/// The cluster state after an option pack was unpacked on n2 and n3.
 fn option_pack() -> (Status, Answers) {
     let mut status = samples::three_nodes();
     let text = "tape cannot be used: /opt/tape/libtape.so needs the symbol helper_flush".to_owned();
@@ -52,7 +52,7 @@ fn option_pack() -> (Status, Answers) {
 }
 
 fn ids(found: &[Diagnosis]) -> Vec<&str> {
-    found.iter().map(|one| one.article.id.as_str()).collect()
+    found.iter().map(|diagnosis| diagnosis.article.id.as_str()).collect()
 }
 
 #[test]
@@ -85,12 +85,12 @@ fn what_lasts_is_known_by_the_event_that_began_it() {
     };
     let today = event("n1", 20907, &json!({ "node": "n2" }));
     assert!(!drained(Some(Events { events: vec![today], silent: Vec::new() })), "it was drained today");
-    assert!(drained(Some(Events::default())), "no event of the last day tells of it");
-    assert!(!drained(None), "nobody knows since when");
+    assert!(drained(Some(Events::default())), "the drain is older than the last day's events");
+    assert!(!drained(None), "without events the start of the drain is unknown");
     let mut serviced = status.clone();
     serviced.baseline.rollout = Some("1 (repair, 0 of 1 nodes done)".to_owned());
     let answers = Answers { events: Some(Events::default()), ..Answers::default() };
-    assert_eq!(ids(&diagnose(&facts(&serviced, &answers))), [""; 0], "a rollout does it");
+    assert_eq!(ids(&diagnose(&facts(&serviced, &answers))), [""; 0], "the drain is part of a rollout");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn silence_says_who_was_asked_and_what_happened_there() {
     assert!(text.contains("/nonexistent/s: no such socket") && text.contains("systemctl"), "{text}");
 }
 
-/// An article that names a command which does not exist helps nobody.
+/// Every resolution must parse as a command of this program.
 #[test]
 fn every_command_of_every_article_is_one_of_this_program() {
     let steps = all().iter().flat_map(|article| article.resolution.iter().map(move |step| (article, step)));
@@ -118,13 +118,13 @@ fn every_command_of_every_article_is_one_of_this_program() {
         };
         let line: Vec<String> =
             std::iter::once("steadfast".to_owned()).chain(command.split(' ').map(value)).collect();
-        assert!(line[1] != "doctor", "{}: a resolution that looks for itself", article.id);
+        assert!(line[1] != "doctor", "{}: a resolution must not run `doctor`", article.id);
         let parsed = Cli::try_parse_from(&line);
         assert!(parsed.is_ok(), "{}: {}: {}", article.id, line.join(" "), parsed.unwrap_err());
     }
 }
 
-/// `SF-0026` is recognised by a sentence of resource types.
+/// `SF-0026` matches on the text that resource types report for a timeout.
 #[test]
 fn a_deadline_that_passed_is_told_in_the_words_that_the_article_looks_for() {
     let outcome = resource_api::Outcome::failed(resource_api::Failure::TimedOut, "monitor, 20 s");

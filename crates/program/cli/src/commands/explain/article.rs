@@ -1,4 +1,4 @@
-//! What an article says. Needs no daemon: the articles are in the program.
+//! Explains an article. The articles are built in, so no daemon is required.
 
 use crate::commands::{Format, with_nearest};
 use crate::context::Context;
@@ -6,21 +6,21 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use serde_json::json;
 
-/// Whether an article is meant: ours by its number, or one of Microsoft's. One of those that is not known is taken for a
-/// mistyped one only in capitals, which no group's name has.
-pub(super) fn is_meant(what: &str) -> bool {
+/// Returns whether `name` is a Steadfast or Microsoft article ID. An unknown Microsoft ID counts as a mistyped
+/// article only if it is in upper case, which group names never are.
+pub(super) fn is_meant(name: &str) -> bool {
     let is_numbered = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count() >= 5;
-    what.to_ascii_uppercase().starts_with("SF-")
-        || ::articles::find(what).is_some()
-        || ["Q", "KB"].iter().any(|begin| what.strip_prefix(begin).is_some_and(is_numbered))
+    name.to_ascii_uppercase().starts_with("SF-")
+        || ::articles::find(name).is_some()
+        || ["Q", "KB"].iter().any(|prefix| name.strip_prefix(prefix).is_some_and(is_numbered))
 }
 
-pub(super) fn run(what: &str, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let Some(article) = ::articles::find(what) else {
+pub(super) fn run(name: &str, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+    let Some(article) = ::articles::find(name) else {
         let all = ::articles::all().iter();
         let known = all.flat_map(|article| article.microsoft.as_deref().into_iter().chain([&*article.id]));
-        let failure = Failure::new(format!("there is no article `{what}`")).next("steadfast doctor --list");
-        return Err(with_nearest(failure, &what.to_ascii_uppercase(), known));
+        let failure = Failure::new(format!("there is no article `{name}`")).next("steadfast doctor --list");
+        return Err(with_nearest(failure, &name.to_ascii_uppercase(), known));
     };
     if format.json {
         let step = |step: &::articles::Step| {

@@ -1,4 +1,4 @@
-//! What an event means. Needs no daemon: the catalogue is in the program.
+//! Explains an event. The catalogue is built in, so no daemon is required.
 
 use crate::commands::Format;
 use crate::context::Context;
@@ -6,11 +6,11 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use serde_json::json;
 
-pub(super) fn run(what: &str, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let entry = ::events::find(what).map_err(|error| {
+pub(super) fn run(name: &str, format: Format, context: &mut Context<'_>) -> Result<Exit, Failure> {
+    let entry = ::events::find(name).map_err(|error| {
         let nearest = error.nearest;
-        Failure::new(format!("no event `{}`", error.given))
-            .because(format!("the nearest is {} {}", nearest.id, nearest.name))
+        Failure::new(format!("unknown event `{}`", error.given))
+            .because(format!("the closest match is {} {}", nearest.id, nearest.name))
             .next(format!("steadfast explain {}", nearest.id))
     })?;
     if format.json {
@@ -25,7 +25,7 @@ pub(super) fn run(what: &str, format: Format, context: &mut Context<'_>) -> Resu
             "articles": ::articles::of_event(entry.id).map(|article| &article.id).collect::<Vec<_>>(),
         }))?;
     } else {
-        let mut text = ::events::explain(what).map_err(|error| Failure::new(error.to_string()))?;
+        let mut text = ::events::explain(name).map_err(|error| Failure::new(error.to_string()))?;
         let mut articles = ::articles::of_event(entry.id).peekable();
         if articles.peek().is_some() {
             text.push_str("\nArticles\n");

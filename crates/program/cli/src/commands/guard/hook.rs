@@ -1,4 +1,4 @@
-//! The hooks that package managers call. Whatever goes wrong here, they go on: only a refusal stops them.
+//! The hooks that package managers call. They fail open: only an explicit refusal stops an installation.
 
 use super::now;
 use crate::context::data_dir;
@@ -12,29 +12,29 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// What a hook ends with if something is refused; its caller takes everything else for a yes, so a program that
-/// cannot run any more is in nobody's way (packaging/deb).
+/// The exit code for a refusal. The calling script (packaging/deb) treats every other code as approval, so a
+/// broken binary does not block installations.
 const REFUSED: u8 = 77;
 
-/// So long a package manager waits for an answer at most.
+/// The longest time that the hook may delay a package manager.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Who calls.
+/// The package manager that calls the hook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Caller {
     /// apt, before it runs dpkg
     Apt,
-    /// apt, before it asks whether to go on
+    /// apt, before it asks for confirmation
     AptJson,
-    /// dpkg, before it does anything
+    /// dpkg, before it changes anything
     Dpkg,
 }
 
-/// Answers a package manager.
+/// Runs the hook and returns the exit code for the package manager.
 pub(crate) fn run(caller: Caller, global: &Global) -> ExitCode {
     std::thread::spawn(|| {
         std::thread::sleep(LIMIT);
-        say("steadfast: the guard took too long, and lets everything through\n");
+        say("steadfast: the guard timed out; all packages are allowed\n");
         std::process::exit(0);
     });
     match std::panic::catch_unwind(|| answered(caller, global)) {
@@ -43,12 +43,12 @@ pub(crate) fn run(caller: Caller, global: &Global) -> ExitCode {
     }
 }
 
-/// Whether something is refused.
+/// Reads the package manager's request and returns whether any package is blocked.
 fn answered(caller: Caller, global: &Global) -> bool {
-    let folder = match data_dir(global, &settings::from_process) {
+    let dir = match data_dir(global, &settings::from_process) {
         Ok(data_dir) => Folder::in_data_dir(&data_dir),
         Err(failure) => {
-            say(&format!("steadfast: the guard lets everything through: {}", failure.render()));
+            say(&format!("steadfast: the guard cannot run; all packages are allowed\n{}", failure.render()));
             return false;
         }
     };
@@ -58,12 +58,12 @@ fn answered(caller: Caller, global: &Global) -> bool {
             let read = io::stdin().take(apt::INPUT_MAX).read_to_end(&mut input);
             let request = apt::read(&input);
             for problem in request.problems.iter().cloned().chain(read.err().map(|error| error.to_string())) {
-                say(&format!("steadfast: not looked at: {problem}\n"));
+                say(&format!("steadfast: not checked: {problem}\n"));
             }
-            !request.elsewhere && is_refused(&folder, &request.changes, "apt")
+            !request.elsewhere && is_refused(&dir, &request.changes, "apt")
         }
         Caller::Dpkg => {
-            let unpacks = std::env::var("DPKG_HOOK_ACTION").is_ok_and(|it| it == "install" || it == "unpack");
+            let unpacks = std::env::var("DPKG_HOOK_ACTION").is_ok_and(|action| action == "install" || action == "unpack");
             let is_ours = |variable: &str| {
                 std::env::var(variable).map_or(true, |root| matches!(root.as_str(), "" | "/"))
             };
@@ -71,43 +71,43 @@ fn answered(caller: Caller, global: &Global) -> bool {
                 return false;
             }
             let changes = dpkg::Run::of_this_process().and_then(|run| run.changes());
-            is_refused(&folder, &changes.unwrap_or_default(), "dpkg")
+            is_refused(&dir, &changes.unwrap_or_default(), "dpkg")
         }
         Caller::AptJson => {
-            if let Err(error) = converse(&folder) {
-                say(&format!("steadfast: apt was not understood: {error}\n"));
+            if let Err(error) = converse(&dir) {
+                say(&format!("steadfast: could not process the request from apt: {error}\n"));
             }
             false
         }
     }
 }
 
-fn is_refused(folder: &Folder, changes: &[Change], installer: &str) -> bool {
+fn is_refused(dir: &Folder, changes: &[Change], installer: &str) -> bool {
     let now = now();
-    let mut answer = answer::decide(folder, changes, Path::new("/"), now);
-    answer.note(folder, installer, now);
-    say(&answer.text());
-    !answer.refused.is_empty()
+    let mut decision = answer::decide(dir, changes, Path::new("/"), now);
+    decision.note(dir, installer, now);
+    say(&decision.text());
+    !decision.refused.is_empty()
 }
 
-/// apt hands over a socket by its number.
-fn converse(folder: &Folder) -> io::Result<()> {
+/// Serves apt's JSON hook protocol on the inherited socket whose descriptor number is in `APT_HOOK_SOCKET`.
+fn converse(dir: &Folder) -> io::Result<()> {
     let number: ForeignRawFd = std::env::var("APT_HOOK_SOCKET")
         .ok()
         .and_then(|number| number.parse().ok())
-        .ok_or_else(|| io::Error::other("APT_HOOK_SOCKET names no socket"))?;
+        .ok_or_else(|| io::Error::other("APT_HOOK_SOCKET is not set to a file descriptor"))?;
     let this = pidfd_open(getpid(), PidfdFlags::empty())?;
     let socket = UnixStream::from(pidfd_getfd(&this, number, PidfdGetfdFlags::empty())?);
     let mut input = BufReader::new(socket.try_clone()?);
     apt_json::serve(&mut input, &mut &socket, |changes| {
-        let answer = answer::decide(folder, changes, Path::new("/"), now());
-        let text = answer.text();
-        // Nothing is decided yet: it is said as what will be.
-        say(&text.replace("Nothing was changed.", "If you go on, it will be refused."));
+        let decision = answer::decide(dir, changes, Path::new("/"), now());
+        let text = decision.text();
+        // The user has not confirmed yet, so word the refusal as a warning. This relies on the text of `package_guard`.
+        say(&text.replace("Nothing was changed.", "If you continue, the installation will be blocked."));
     })
 }
 
-/// If nobody hears it, the exit code says it too.
+/// Writes to standard error. Write errors are ignored, because the exit code also carries the decision.
 fn say(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }

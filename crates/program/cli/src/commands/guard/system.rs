@@ -1,4 +1,4 @@
-//! The guard's part in apt's and dpkg's own configuration.
+//! The guard's integration with the configuration of apt and dpkg.
 
 use super::{now, policy};
 use crate::context::Context;
@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::path::Path;
 use std::process::Command;
 
-/// Which hooks are installed.
+/// The hooks and pins that are installed.
 #[derive(Serialize)]
 pub(super) struct Hooks {
     pub(super) apt: bool,
@@ -19,27 +19,27 @@ pub(super) struct Hooks {
 }
 
 impl Hooks {
-    /// Looks at a system's files.
+    /// Checks which configuration files exist under `root`.
     pub(super) fn look(root: &Path) -> Self {
-        let is_there = |path: &str| root.join(path.trim_start_matches('/')).exists();
+        let exists = |path: &str| root.join(path.trim_start_matches('/')).exists();
         Self {
-            apt: is_there("/etc/apt/apt.conf.d/20steadfast"),
-            dpkg: is_there("/etc/dpkg/dpkg.cfg.d/steadfast"),
-            pins: is_there(pins::FILE),
+            apt: exists("/etc/apt/apt.conf.d/20steadfast"),
+            dpkg: exists("/etc/dpkg/dpkg.cfg.d/steadfast"),
+            pins: exists(pins::FILE),
         }
     }
 }
 
-/// For which baseline the shield is that is installed.
+/// Returns the version of the installed shield package, which identifies its baseline.
 pub(super) fn installed_shield(root: &Path) -> Option<String> {
     let dpkg = packages::dpkg::Dpkg::read(root).ok()??;
-    dpkg.packages().iter().find(|it| it.name == shield::NAME).map(|it| it.version.clone())
+    dpkg.packages().iter().find(|package| package.name == shield::NAME).map(|package| package.version.clone())
 }
 
-pub(super) fn pins(folder: &Folder, quiet: bool, context: &mut Context<'_>) -> Result<Exit, Failure> {
-    let policy = match policy(folder) {
+pub(super) fn pins(dir: &Folder, quiet: bool, context: &mut Context<'_>) -> Result<Exit, Failure> {
+    let policy = match policy(dir) {
         Ok(policy) => policy,
-        // After each `apt update`, also of a node that is no member yet.
+        // This runs after every `apt update`, even on a node that is not yet a member.
         Err(_) if quiet => return Ok(Exit::Done),
         Err(failure) => return Err(failure),
     };
@@ -47,42 +47,42 @@ pub(super) fn pins(folder: &Folder, quiet: bool, context: &mut Context<'_>) -> R
     let written = written.map_err(|error| {
         Failure::new(format!("cannot write {}", pins::FILE))
             .because(error)
-            .next("the same as root, where apt is")
+            .next("run the command again as root, on a system that uses apt")
     })?;
     if let Some(count) = written.filter(|_| !quiet) {
-        context.out.say(&format!("{}: {count} versions that apt will not choose", pins::FILE));
+        context.out.say(&format!("{}: {count} versions are excluded from apt", pins::FILE));
     }
     Ok(Exit::Done)
 }
 
 pub(super) fn shield(
-    folder: &Folder,
+    dir: &Folder,
     install: bool,
     out: Option<&Path>,
     context: &mut Context<'_>,
 ) -> Result<Exit, Failure> {
-    let policy = policy(folder)?;
-    let package = shield::package(&policy.cluster, &policy.baseline, &folder.permits(), now())
-        .map_err(|error| Failure::new("the package cannot be made").because(error))?;
-    let at = folder.path().join(format!("{}.deb", shield::NAME));
-    let path = out.unwrap_or(&at);
+    let policy = policy(dir)?;
+    let package = shield::package(&policy.cluster, &policy.baseline, &dir.permits(), now())
+        .map_err(|error| Failure::new("cannot build the shield package").because(error))?;
+    let default_path = dir.path().join(format!("{}.deb", shield::NAME));
+    let path = out.unwrap_or(&default_path);
     std::fs::write(path, package)
         .map_err(|error| Failure::new(format!("cannot write {}", path.display())).because(error))?;
     if !install {
-        context.out.say(&format!("{}: install it with dpkg -i", path.display()));
+        context.out.say(&format!("wrote {}; install it with dpkg -i", path.display()));
         return Ok(Exit::Done);
     }
     let run = Command::new("dpkg").arg("--install").arg(path).output();
-    let run = run.map_err(|error| Failure::new("dpkg cannot be started").because(error))?;
+    let run = run.map_err(|error| Failure::new("cannot run dpkg").because(error))?;
     if run.status.success() {
         let version = shield::version(&policy.baseline);
         context
             .out
-            .say(&format!("{} {version} is installed: dpkg itself refuses what is older.", shield::NAME));
+            .say(&format!("{} {version} is installed; dpkg now rejects older versions.", shield::NAME));
         return Ok(Exit::Done);
     }
-    let said = String::from_utf8_lossy(&run.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&run.stderr).into_owned();
     let failure =
-        said.lines().fold(Failure::new("dpkg did not install it"), |failure, line| failure.because(line));
-    Err(failure.next("steadfast component diff: what is older already has to be put right first"))
+        stderr.lines().fold(Failure::new("dpkg could not install the shield"), |failure, line| failure.because(line));
+    Err(failure.next("run `steadfast component diff`, and first repair components that are already older"))
 }

@@ -1,4 +1,4 @@
-//! `steadfast import --compare`: the placements of Pacemaker beside those of the planner.
+//! `steadfast import --compare`: compares Pacemaker's placements with the planner's.
 
 use crate::commands::Format;
 use crate::context::Context;
@@ -35,7 +35,7 @@ pub(super) fn run(
 ) -> Result<Exit, Failure> {
     let Some((state, spec)) = import.state.as_ref().zip(import.spec.as_ref()) else {
         return Err(Failure::new(
-            "--compare needs a CIB with its status section, whose import can be applied",
+            "--compare requires a CIB that has a status section and converts to a valid configuration",
         )
         .next("cibadmin -Q > cib.xml; steadfast import cib.xml"));
     };
@@ -61,19 +61,19 @@ pub(super) fn run(
             comparison.compared_with = "status";
             comparison
                 .remarks
-                .push(format!("{why}: compared with what the CIB says runs, and for no failure"));
+                .push(format!("{why}; only the placement recorded in the CIB was compared, without failures"));
             comparison.situations.push(situation("as it is", &state.recorded_placement(), state));
         }
     }
     print(&comparison, format, context)?;
-    Ok(if comparison.situations.iter().all(|it| it.differences.is_empty()) {
+    Ok(if comparison.situations.iter().all(|compared| compared.differences.is_empty()) {
         Exit::Done
     } else {
         Exit::WouldChange
     })
 }
 
-/// Pacemaker's placement. Its messages are dropped, because they may quote parameters.
+/// Gets Pacemaker's placement from `crm_simulate`. Its error output is discarded because it may quote parameters.
 fn simulate(cib: &str, state: &OldState, option: Option<&str>) -> Result<Placement, String> {
     let start = |program: &str| {
         let mut command = Command::new(program);
@@ -82,11 +82,11 @@ fn simulate(cib: &str, state: &OldState, option: Option<&str>) -> Result<Placeme
     };
     let started = start("crm_simulate").or_else(|_| start("/usr/sbin/crm_simulate"));
     let mut child = started.map_err(|_| "crm_simulate is not installed")?;
-    // It reads everything before it prints. If it ends earlier, its exit code says so.
+    // It reads all input before it prints, so this cannot deadlock. An early exit shows in its exit status.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(cib.as_bytes()));
-    let output = child.wait_with_output().map_err(|error| format!("crm_simulate has failed ({error})"))?;
+    let output = child.wait_with_output().map_err(|error| format!("crm_simulate failed ({error})"))?;
     let placement = state.simulated_placement(&String::from_utf8_lossy(&output.stdout));
-    placement.ok_or_else(|| format!("crm_simulate has refused this CIB ({})", output.status))
+    placement.ok_or_else(|| format!("crm_simulate rejected this CIB ({})", output.status))
 }
 
 fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> Result<(), Failure> {
@@ -100,14 +100,14 @@ fn print(comparison: &Comparison, format: Format, context: &mut Context<'_>) -> 
         rows.extend(
             differences
                 .iter()
-                .map(|it| vec![clean(situation), clean(&it.resource), nodes(&it.old), nodes(&it.new)]),
+                .map(|diff| vec![clean(situation), clean(&diff.resource), nodes(&diff.old), nodes(&diff.new)]),
         );
     }
     let (width, all) = (context.out.width(), &comparison.situations);
     if !rows.is_empty() {
         context.out.data(&table(&["SITUATION", "RESOURCE", "PACEMAKER", "STEADFAST"], rows, width))?;
     }
-    let same = all.iter().filter(|it| it.differences.is_empty()).count();
+    let same = all.iter().filter(|situation| situation.differences.is_empty()).count();
     context.out.data(&format!("the placement is the same in {same} of {} situations\n", all.len()))?;
     comparison.remarks.iter().for_each(|remark| context.out.say(&clean(remark)));
     Ok(())

@@ -1,4 +1,4 @@
-//! The plans that were made.
+//! `steadfast plan --history`: lists earlier plans.
 
 use crate::commands::Format;
 use crate::context::Context;
@@ -22,9 +22,9 @@ pub(super) async fn run(
         out.data(&history(&found.plans, width))?;
     }
     for silent in &found.silent {
-        let who = tone("warning:", Tone::Doubt);
-        let text = format!("{} did not answer, its plans are missing: {}", silent.node, silent.reason);
-        out.say(&format!("{who} {}", clean(&text)));
+        let prefix = tone("warning:", Tone::Doubt);
+        let text = format!("the plans of {} are missing because it did not respond: {}", silent.node, silent.reason);
+        out.say(&format!("{prefix} {}", clean(&text)));
     }
     Ok(Exit::Done)
 }

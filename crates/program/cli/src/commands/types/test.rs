@@ -1,8 +1,8 @@
-//! `steadfast type test`: the whole life of a resource of a type, outside any cluster.
+//! `steadfast type test`: runs a resource through its complete lifecycle, outside any cluster.
 //!
-//! It needs no daemon: it starts a resource monitor of its own, and asks it what a daemon would ask.
-//! What was brought online is taken offline again, however the test ends: also if nobody reads its output any more, or a
-//! signal ends it.
+//! No daemon is needed: the command starts its own resource monitor and sends it the requests that a daemon would.
+//! A resource that was brought online is always taken offline again, even if standard output is closed or a signal
+//! interrupts the test.
 
 mod life;
 mod parameters;
@@ -28,32 +28,32 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use workspace::Workspace;
 
-/// How long a monitor may take to say what it has. Agents are run for it.
+/// The timeout for a monitor to list or describe types, which requires running their agents.
 const DESCRIBE_MAX: Duration = Duration::from_secs(30);
 
-/// Run the whole life of a resource of a type, and say how it conforms
+/// Run a conformance test of a resource type through its complete lifecycle
 ///
-/// It is validated, brought online, looked at, taken offline and terminated, each also when that is
-/// already so, with wrong parameters and with a deadline that is too short, as a cluster would do sooner
-/// or later. No daemon and no cluster is needed. Really runs what the parameters name, on this machine:
-/// nothing of it may run elsewhere meanwhile. A line for each step; exit code 1 if any of them failed.
+/// The test validates a resource, brings it online, checks its health, takes it offline and terminates it. It also
+/// repeats operations and tries invalid parameters and a deadline that is too short, all of which eventually occur
+/// in a cluster. No daemon or cluster is required. The resource really runs on this machine, so it must not be
+/// running anywhere else. One line is printed per step. The exit code is 1 if any step fails.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The type's name
+    /// Resource type name
     #[arg(value_name = "TYPE")]
     kind: TypeName,
-    /// A parameter of the resource; a list is written ["as", "in the file"]
+    /// Set a resource parameter (can be repeated); write a list in TOML syntax, such as ["a", "b"]
     #[arg(short, long = "set", value_name = "NAME=VALUE", value_parser = parameters::pair)]
     set: Vec<(String, String)>,
-    /// The library of the native plug-in that the type is in
+    /// Shared library of the native plug-in that provides the type
     #[arg(long, value_name = "FILE")]
     library: Option<PathBuf>,
-    /// How long each step may take
+    /// Timeout for each step
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
     deadline: Duration,
-    /// Record which installed files are read meanwhile: the node's daemon looks after them from then on, on all
-    /// nodes, beside those that it finds by reading programs and scripts. A resource of the type with these
-    /// parameters has to be in the cluster's declaration. Everything takes some tenths of a second longer
+    /// Record the installed files that are read during the test. The daemon then monitors them on all nodes, in
+    /// addition to those found by static analysis. The cluster configuration must contain a resource of this type
+    /// with these parameters. Recording adds a few tenths of a second to each operation
     #[arg(long)]
     record: bool,
     #[command(flatten)]
@@ -77,18 +77,18 @@ pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
         Instance { id, kind: args.kind, parameters: given, checks: Checks::default(), reserved: false };
 
     let mut report = Report::new(args.format.json);
-    let mut life = Life::new(monitor, start, instance, description, args.deadline);
+    let mut lifecycle = Life::new(monitor, start, instance, description, args.deadline);
     let signals = signals()?;
     let done = tokio::select! {
-        // The steps are told as they are taken: some take a minute.
-        done = life.whole(&mut report, context.out) => Some(done),
+        // Steps are printed as they complete, because some take a minute.
+        done = lifecycle.whole(&mut report, context.out) => Some(done),
         () = signals => None,
     };
     let interrupted = done.is_none();
     if interrupted {
-        context.out.say("interrupted; what was started is ended");
+        context.out.say("interrupted; stopping the test resource");
     }
-    let cleaned = life.clean_up(&mut report, context.out).await;
+    let cleaned = lifecycle.clean_up(&mut report, context.out).await;
     done.unwrap_or(Ok(()))?;
     cleaned?;
     report.end(context.out)?;
@@ -100,10 +100,10 @@ pub(super) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, F
     Ok(if interrupted || report.failed() > 0 { Exit::Failed } else { Exit::Done })
 }
 
-/// Ends with the first signal that would end this process.
+/// Returns a future that completes on the first SIGINT, SIGTERM or SIGHUP.
 fn signals() -> Result<impl Future<Output = ()>, Failure> {
     let watch =
-        |kind| signal(kind).map_err(|error| Failure::new("signals cannot be watched for").because(error));
+        |kind| signal(kind).map_err(|error| Failure::new("cannot install signal handlers").because(error));
     let mut interrupt = watch(SignalKind::interrupt())?;
     let (mut terminate, mut hangup) = (watch(SignalKind::terminate())?, watch(SignalKind::hangup())?);
     Ok(async move {
@@ -116,16 +116,16 @@ async fn start(
     workspace: &Workspace,
     recorder: Option<&Recorder>,
 ) -> Result<Monitor, Failure> {
-    // What it notices by itself is not part of the test.
-    let (news, _) = monitor_client::news();
-    let monitor = Monitor::start(program, workspace.place(), None, news)
+    // Unsolicited monitor events are not part of the test, so the receiver is dropped.
+    let (events, _) = monitor_client::news();
+    let monitor = Monitor::start(program, workspace.place(), None, events)
         .await
-        .map_err(|error| Failure::new("there is no resource monitor to test with").because(error))?;
+        .map_err(|error| Failure::new("cannot start the resource monitor").because(error))?;
     recorder.map_or(Ok(()), |recorder| recorder.follow(monitor.pid()))?;
     Ok(monitor)
 }
 
-/// What is to be told of it, as yet without files.
+/// Builds the usage record for `--record`. The caller fills in the files.
 fn used(kind: &TypeName, given: &BTreeMap<String, Value>) -> Used {
     let parameters = match serde_json::to_value(given) {
         Ok(serde_json::Value::Object(parameters)) => parameters,
@@ -135,27 +135,27 @@ fn used(kind: &TypeName, given: &BTreeMap<String, Value>) -> Used {
 }
 
 fn name<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, Failure> {
-    text.parse().map_err(|error: T::Err| Failure::new("the test cannot begin").because(error))
+    text.parse().map_err(|error: T::Err| Failure::new("cannot start the test").because(error))
 }
 
-/// The plug-in host with a library, of which nothing is run before its files have been checked.
+/// Returns the plug-in host command for `library`. The library's files are checked before any of its code runs.
 fn plugin(library: &Path) -> Result<Program, Failure> {
     // The plug-in host runs in `/`.
     let library = std::path::absolute(library).unwrap_or_else(|_| library.to_owned());
     let program = Program::plugin_host().with_library(&library);
     let check = elf::check_in(&elf::Search::of_this_machine(), Some(&program.path), &library);
-    // The start of a missing plug-in host fails with the advice how to install it.
+    // If the plug-in host is missing, starting it fails with installation instructions.
     if check.is_good() || !program.path.exists() {
         return Ok(program);
     }
-    let failure = Failure::new(format!("the plug-in {} cannot be loaded", library.display()));
+    let failure = Failure::new(format!("cannot load the plug-in {}", library.display()));
     let failure = check.problems.iter().fold(failure, Failure::because);
-    Err(failure.next("mend the file that is named, or install its package again; nothing of it was run"))
+    Err(failure.next("repair the named file or reinstall its package; no plug-in code was run"))
 }
 
-/// A monitor that ended may have said why: its plug-in could not be loaded.
+/// Builds the error for a monitor that exited, including its plug-in load errors if it reported any.
 async fn lost(monitor: &Monitor, kind: &TypeName, error: Lost) -> Failure {
-    let failure = Failure::new(format!("{kind} cannot be tested"));
+    let failure = Failure::new(format!("cannot test {kind}"));
     match tokio::time::timeout(DESCRIBE_MAX, monitor.ended()).await {
         Ok(end) => match &end.not_loaded {
             Some(why) => why.problems.iter().fold(failure, Failure::because),
@@ -165,7 +165,7 @@ async fn lost(monitor: &Monitor, kind: &TypeName, error: Lost) -> Failure {
     }
 }
 
-/// What the type says of itself. One that is not there is a mistyped name, most likely.
+/// Fetches the metadata of the type. An unknown type is reported as a probable typo.
 async fn describe(monitor: &Monitor, kind: &TypeName) -> Result<TypeDescription, Failure> {
     let why = match monitor.describe(kind, DESCRIBE_MAX).await {
         Ok(Ok(description)) => return Ok(description),
@@ -176,11 +176,11 @@ async fn describe(monitor: &Monitor, kind: &TypeName) -> Result<TypeDescription,
         Ok(known) => known,
         Err(error) => return Err(lost(monitor, kind, error).await),
     };
-    if known.iter().any(|standing| standing.name == *kind) {
-        return Err(Failure::new(format!("{kind} does not say what it is")).because(why));
+    if known.iter().any(|entry| entry.name == *kind) {
+        return Err(Failure::new(format!("cannot read the metadata of {kind}")).because(why));
     }
-    let names = known.iter().map(|standing| standing.name.as_str());
-    // The monitor's own sentence says what there is no such type of, and what there is.
+    let names = known.iter().map(|entry| entry.name.as_str());
+    // The monitor's message already names the unknown type and the available ones.
     let failure = with_nearest(Failure::new(why).next("steadfast type list"), kind.as_str(), names);
     Err(failure.into_usage())
 }

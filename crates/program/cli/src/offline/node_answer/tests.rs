@@ -1,4 +1,4 @@
-//! Planning from what a node answers, as a person sees it. `tests/golden/plan_*` at 80 columns.
+//! Tests of planning from a node's response. The golden files `tests/golden/plan_*` are 80 columns wide.
 
 use super::*;
 use crate::args::{Cli, Command};
@@ -9,7 +9,7 @@ use clap::{CommandFactory, FromArgMatches};
 
 const FILE: &str = include_str!("../../../tests/offline/shop.toml");
 
-/// What a leader would answer: n2 is lost, and nothing runs yet.
+/// A leader's response in which n2 is down and nothing is running yet.
 fn inputs(made: Option<PlanMade>) -> PlanInputs {
     let spec = declaration::parse(FILE).unwrap().spec;
     let nodes = ["n1", "n2", "n3"].map(|name| {
@@ -55,26 +55,26 @@ fn given(line: &str) -> Result<Given, clap::Error> {
     })
 }
 
-fn shown(question: &Question) -> String {
-    let plans = crate::commands::plan::plans(question);
-    let text = paint(&crate::render::plan::plans(question, &plans, Some(80)), false);
+fn shown(scenario: &Question) -> String {
+    let plans = crate::commands::plan::plans(scenario);
+    let text = paint(&crate::render::plan::plans(scenario, &plans, Some(80)), false);
     assert!(text.lines().all(|line| line.chars().count() <= 80), "wider than 80 columns:\n{text}");
-    format!("{}{text}", paint(&question.remarks, false))
+    format!("{}{text}", paint(&scenario.remarks, false))
 }
 
 #[test]
 fn the_cluster_is_planned_as_its_leader_knows_it() {
     let now = question(&given("plan").unwrap(), inputs(None)).unwrap();
     check("plan_known.txt", &shown(&now));
-    let lonely = PlanInputs { leads: false, ..inputs(None) };
-    let text = shown(&question(&given("plan").unwrap(), lonely).unwrap());
-    assert!(text.contains("no leader is in reach of n1"), "{text}");
+    let leaderless = PlanInputs { leads: false, ..inputs(None) };
+    let text = shown(&question(&given("plan").unwrap(), leaderless).unwrap());
+    assert!(text.contains("n1 cannot reach a leader"), "{text}");
 }
 
 #[test]
 fn what_is_supposed_happens_to_the_cluster_as_it_is() {
-    let one = question(&given("plan --if node:n1=down").unwrap(), inputs(None)).unwrap();
-    let text = shown(&one);
+    let scenario = question(&given("plan --if node:n1=down").unwrap(), inputs(None)).unwrap();
+    let text = shown(&scenario);
     assert!(text.contains("n1 (down), n2 (down), n3") && text.contains("node:n1=down"), "{text}");
     let wrong = question(&given("plan --if node:n9=down").unwrap(), inputs(None)).unwrap_err();
     assert!(wrong.render().contains("there is no node `n9`"), "{}", wrong.render());
@@ -88,7 +88,7 @@ fn a_past_decision_is_replayed_and_held_against_what_was_decided() {
     other.steps.pop();
     other.steps[0] = "start web/ip on n9".to_owned();
     let text = shown(&question(&given("plan --at n1:17").unwrap(), other).unwrap());
-    assert!(text.contains("version 0.0.9 planned otherwise then: step 0 was `start web/ip on n9`"), "{text}");
+    assert!(text.contains("0.0.9 produced a different plan: step 0 was `start web/ip on n9`"), "{text}");
 }
 
 #[test]
@@ -96,9 +96,10 @@ fn another_file_says_what_would_have_happened() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("other.toml");
     std::fs::write(&path, FILE.replace("preferred_owners = [\"n2\"", "preferred_owners = [\"n3\"")).unwrap();
-    let given = given(&format!("plan --at n1:17 --file {}", path.display())).unwrap();
-    let text = shown(&question(&given, inputs(Some(made()))).unwrap());
-    assert!(text.contains("with another file") && !text.contains("planned otherwise"), "{text}");
+    let options = given(&format!("plan --at n1:17 --file {}", path.display())).unwrap();
+    let text = shown(&question(&options, inputs(Some(made()))).unwrap());
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words.contains("with a different configuration") && !words.contains("different plan"), "{text}");
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn a_node_without_a_cluster_has_nothing_to_plan() {
     let none = PlanInputs { node: "n1".to_owned(), ..PlanInputs::default() };
     let failure = question(&given("plan").unwrap(), none).unwrap_err();
     assert_eq!(failure.exit(), Exit::Failed);
-    assert!(failure.render().contains("n1 belongs to no cluster"), "{}", failure.render());
+    assert!(failure.render().contains("n1 does not belong to a cluster"), "{}", failure.render());
 }
 
 #[test]

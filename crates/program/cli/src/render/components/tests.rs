@@ -1,4 +1,4 @@
-//! Components and baselines on a terminal of 80 columns.
+//! Tests that components and baselines fit an 80-column terminal.
 
 use super::*;
 use crate::golden::check_screen;

@@ -1,4 +1,4 @@
-//! The life of a resource, step by step.
+//! The steps of the resource lifecycle test.
 
 use super::report::Report;
 use crate::failure::Failure;
@@ -8,20 +8,20 @@ use resource_api::{Failure as Reason, Instance, Outcome, Role, TypeDescription, 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The deadline that no type keeps, to see what is left of a call that was cut short.
+/// A deadline that no type can meet, used to test cleanup after an interrupted call.
 const TOO_SHORT: Duration = Duration::from_millis(1);
 
-/// The verbs that a type without them is of no use to a cluster.
+/// The operations that every resource type must implement.
 const NEEDED: [Verb; 3] = [Verb::Online, Verb::Offline, Verb::IsAlive];
 
-/// What a step expects.
+/// The expected outcome of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Expected {
     Done,
     Runs,
     RunsAs(Role),
     DoesNotRun,
-    /// Any answer but that all is well.
+    /// A failure that the type itself reports; not a timeout, a crash or an undefined result.
     Refused,
 }
 
@@ -31,7 +31,7 @@ impl Expected {
             (Self::Done, Verdict::Done)
             | (Self::Runs, Verdict::Running { .. })
             | (Self::DoesNotRun, Verdict::NotRunning) => true,
-            // Types whose look is a call that succeeds may say no more than that.
+            // A type whose health check is a plain call may report only success.
             (Self::Runs, verdict) => verdict == Verdict::Done,
             (Self::RunsAs(wanted), Verdict::Running { role }) => role == wanted,
             (Self::Refused, Verdict::Failed { failure }) => {
@@ -43,75 +43,75 @@ impl Expected {
 
     fn words(self) -> &'static str {
         match self {
-            Self::Done => "that it is done",
-            Self::Runs => "that it runs",
-            Self::RunsAs(Role::Primary) => "that it runs as primary",
-            Self::RunsAs(_) => "that it runs as replica",
-            Self::DoesNotRun => "that it does not run",
-            Self::Refused => "a refusal with a reason",
+            Self::Done => "success",
+            Self::Runs => "a running resource",
+            Self::RunsAs(Role::Primary) => "a running primary",
+            Self::RunsAs(_) => "a running replica",
+            Self::DoesNotRun => "a stopped resource",
+            Self::Refused => "a rejection with a reason",
         }
     }
 }
 
-/// A resource on its way.
+/// The state of a lifecycle test of one resource.
 pub(super) struct Life<A> {
     monitor: Monitor,
-    /// Starts another one.
-    again: A,
-    /// Whether the next question is for another one.
+    /// Starts a new monitor.
+    start_monitor: A,
+    /// Whether the monitor must be replaced before the next call.
     changes: bool,
     instance: Instance,
     description: TypeDescription,
     deadline: Duration,
-    /// Whether something of it may run because of us.
+    /// Whether the test may have started the resource.
     started: bool,
 }
 
 impl<A: AsyncFn() -> Result<Monitor, Failure>> Life<A> {
     pub(super) fn new(
         monitor: Monitor,
-        again: A,
+        start_monitor: A,
         instance: Instance,
         description: TypeDescription,
         deadline: Duration,
     ) -> Self {
         monitor.open(instance.clone());
-        Self { monitor, again, changes: false, instance, description, deadline, started: false }
+        Self { monitor, start_monitor, changes: false, instance, description, deadline, started: false }
     }
 
-    /// All of it, as far as each step makes the next one possible.
+    /// Runs all steps, and stops early if a failed step makes the rest impossible.
     pub(super) async fn whole(&mut self, report: &mut Report, out: &mut Out) -> Result<(), Failure> {
         use Expected::{DoesNotRun, Done, Runs};
         self.describes_itself(report, out)?;
-        self.step(report, out, "its parameters are valid here", Verb::Validate, Done).await?;
+        self.step(report, out, "the parameters are valid", Verb::Validate, Done).await?;
         self.wrong_parameters(report, out).await?;
-        if !self.step(report, out, "it does not run before the test", Verb::Probe, DoesNotRun).await? {
-            // Whatever it is, it is not ours to end.
+        if !self.step(report, out, "not running before the test", Verb::Probe, DoesNotRun).await? {
+            // The test did not start this resource, so it must not stop it.
             return Ok(());
         }
-        self.step(report, out, "offline of what does not run is done", Verb::Offline, Done).await?;
+        self.step(report, out, "offline succeeds when already stopped", Verb::Offline, Done).await?;
         self.started = true;
         if !self.step(report, out, "online", Verb::Online, Done).await? {
             return Ok(());
         }
-        self.step(report, out, "a probe finds that it runs", Verb::Probe, Runs).await?;
-        self.step(report, out, "looks-alive finds that it runs", Verb::LooksAlive, Runs).await?;
-        self.step(report, out, "is-alive finds that it runs", Verb::IsAlive, Runs).await?;
-        self.step(report, out, "online of what runs is done", Verb::Online, Done).await?;
-        self.step(report, out, "it runs after a second online", Verb::IsAlive, Runs).await?;
+        self.step(report, out, "probe reports running", Verb::Probe, Runs).await?;
+        self.step(report, out, "looks-alive reports running", Verb::LooksAlive, Runs).await?;
+        self.step(report, out, "is-alive reports running", Verb::IsAlive, Runs).await?;
+        self.step(report, out, "online succeeds when already running", Verb::Online, Done).await?;
+        self.step(report, out, "still running after a second online", Verb::IsAlive, Runs).await?;
         self.roles(report, out).await?;
         self.changes = true;
-        self.step(report, out, "another monitor finds that it runs", Verb::Probe, Runs).await?;
+        self.step(report, out, "a new monitor reports running", Verb::Probe, Runs).await?;
         self.step(report, out, "offline", Verb::Offline, Done).await?;
-        self.step(report, out, "a probe finds that it does not run", Verb::Probe, DoesNotRun).await?;
+        self.step(report, out, "probe reports not running", Verb::Probe, DoesNotRun).await?;
         self.is_seen_to_be_gone(report, out).await?;
-        self.step(report, out, "offline again is done", Verb::Offline, Done).await?;
+        self.step(report, out, "a second offline succeeds", Verb::Offline, Done).await?;
         self.terminate(report, out).await?;
         self.cut_short(report, out).await?;
         Ok(())
     }
 
-    /// Ends what the test started, whatever became of it.
+    /// Stops the resource if the test may have started it, regardless of the test's result.
     pub(super) async fn clean_up(&mut self, report: &mut Report, out: &mut Out) -> Result<(), Failure> {
         if !self.started {
             return Ok(());
@@ -128,11 +128,11 @@ impl<A: AsyncFn() -> Result<Monitor, Failure>> Life<A> {
         self.monitor.quit(Duration::from_secs(5)).await;
         let Some(reason) = left else { return Ok(()) };
         let what = "nothing is left behind";
-        let told = report.fell(out, what, reason.clone(), offline.output, Duration::ZERO);
-        if told.is_err() {
+        let printed = report.fell(out, what, reason.clone(), offline.output, Duration::ZERO);
+        if printed.is_err() {
             out.say(&format!("{what}: {reason}"));
         }
-        told
+        printed
     }
 
     fn open(&mut self, instance: Instance) {
@@ -142,20 +142,20 @@ impl<A: AsyncFn() -> Result<Monitor, Failure>> Life<A> {
 
     async fn call(&mut self, verb: Verb, deadline: Duration) -> Result<Outcome, Failure> {
         if self.changes {
-            // What runs goes on running.
+            // The resource keeps running when its monitor exits.
             self.monitor.quit(Duration::from_secs(5)).await;
-            self.monitor = (self.again)().await?;
+            self.monitor = (self.start_monitor)().await?;
             self.monitor.open(self.instance.clone());
             self.changes = false;
         }
         let outcome = self.monitor.call(&self.instance.id, verb, deadline, BTreeMap::new()).await;
-        // A plug-in that does not come back is ended by ending its monitor. A cluster goes on with another one too.
+        // A hung plug-in is killed together with its monitor. A cluster also continues with a new monitor.
         self.changes =
             matches!(outcome.verdict, Verdict::Failed { failure: Reason::TimedOut | Reason::Crashed });
         Ok(outcome)
     }
 
-    /// One call; whether it is as it should be, or the type need not have it.
+    /// Makes one call. Returns `true` if the outcome is as expected or an optional operation is not implemented.
     async fn step(
         &mut self,
         report: &mut Report,
@@ -164,12 +164,12 @@ impl<A: AsyncFn() -> Result<Monitor, Failure>> Life<A> {
         verb: Verb,
         expected: Expected,
     ) -> Result<bool, Failure> {
-        let began = Instant::now();
+        let start = Instant::now();
         let outcome = self.call(verb, self.deadline).await?;
-        self.judge(report, out, what, verb, expected, outcome, began.elapsed())
+        self.judge(report, out, what, verb, expected, outcome, start.elapsed())
     }
 
-    #[expect(clippy::too_many_arguments, reason = "a step and all that came of it")]
+    #[expect(clippy::too_many_arguments, reason = "describes a step and its complete result")]
     fn judge(
         &self,
         report: &mut Report,
@@ -180,23 +180,23 @@ impl<A: AsyncFn() -> Result<Monitor, Failure>> Life<A> {
         outcome: Outcome,
         took: Duration,
     ) -> Result<bool, Failure> {
-        let lacks = outcome.verdict == Verdict::Failed { failure: Reason::Unimplemented };
-        if lacks && !NEEDED.contains(&verb) {
-            report.skipped(out, what, &format!("the type has no `{verb}`"))?;
+        let is_unimplemented = outcome.verdict == Verdict::Failed { failure: Reason::Unimplemented };
+        if is_unimplemented && !NEEDED.contains(&verb) {
+            report.skipped(out, what, &format!("the type does not implement `{verb}`"))?;
             return Ok(true);
         }
         if expected.is_met_by(&outcome) {
-            // What is good may still be worth a word, such as who else would start it.
+            // A successful outcome may carry a note, for example that another service would also start the resource.
             report.noted(out, what, &outcome.text, took)?;
             return Ok(true);
         }
-        let reason = format!("`{verb}` should say {}, and says: {outcome}", expected.words());
+        let reason = format!("expected {} from `{verb}`, but got: {outcome}", expected.words());
         report.fell(out, what, reason, outcome.output, took)?;
         Ok(false)
     }
 
     fn describes_itself(&self, report: &mut Report, out: &mut Out) -> Result<(), Failure> {
-        let what = "it says what it is and what it can";
+        let what = "the metadata is complete";
         let missing: Vec<_> = NEEDED
             .iter()
             .filter(|verb| !self.description.verbs.contains_key(verb))
@@ -205,32 +205,32 @@ impl<A: AsyncFn() -> Result<Monitor, Failure>> Life<A> {
         match (self.description.summary.is_empty(), missing.is_empty()) {
             (false, true) => report.passed(out, what, Duration::ZERO),
             (true, _) => {
-                report.fell(out, what, "it has no summary".to_owned(), String::new(), Duration::ZERO)
+                report.fell(out, what, "the summary is missing".to_owned(), String::new(), Duration::ZERO)
             }
             (_, false) => {
-                let reason = format!("it does not say that it has {}", missing.join(", "));
+                let reason = format!("required operations are not declared: {}", missing.join(", "));
                 report.fell(out, what, reason, String::new(), Duration::ZERO)
             }
         }
     }
 
-    /// Without each of its required parameters in turn it must not be valid.
+    /// Checks that validation fails when each required parameter is omitted in turn.
     async fn wrong_parameters(&mut self, report: &mut Report, out: &mut Out) -> Result<(), Failure> {
         let given = |name: &String| self.instance.parameters.contains_key(name);
         let required = self.description.parameters.iter().filter(|parameter| parameter.required);
         let required: Vec<_> = required.map(|parameter| parameter.name.clone()).filter(given).collect();
         if required.is_empty() {
-            return report.skipped(out, "wrong parameters are refused", "it requires none");
+            return report.skipped(out, "invalid parameters are rejected", "no parameter is required");
         }
-        let whole = self.instance.clone();
+        let complete = self.instance.clone();
         for name in required {
-            let mut instance = whole.clone();
+            let mut instance = complete.clone();
             instance.parameters.remove(&name);
             self.open(instance);
-            let what = format!("it is refused without `{name}`");
+            let what = format!("validation fails without `{name}`");
             self.step(report, out, &what, Verb::Validate, Expected::Refused).await?;
         }
-        self.open(whole);
+        self.open(complete);
         Ok(())
     }
 
@@ -240,60 +240,60 @@ impl<A: AsyncFn() -> Result<Monitor, Failure>> Life<A> {
         }
         let primary = Expected::RunsAs(Role::Primary);
         let replica = Expected::RunsAs(Role::Replica);
-        self.step(report, out, "it is a replica at first", Verb::Probe, replica).await?;
+        self.step(report, out, "starts as a replica", Verb::Probe, replica).await?;
         self.step(report, out, "promote", Verb::Promote, Expected::Done).await?;
-        self.step(report, out, "a probe finds a primary", Verb::Probe, primary).await?;
-        self.step(report, out, "promote of a primary is done", Verb::Promote, Expected::Done).await?;
+        self.step(report, out, "probe reports a primary", Verb::Probe, primary).await?;
+        self.step(report, out, "promote succeeds on a primary", Verb::Promote, Expected::Done).await?;
         self.step(report, out, "demote", Verb::Demote, Expected::Done).await?;
-        self.step(report, out, "a probe finds a replica", Verb::Probe, replica).await?;
-        self.step(report, out, "demote of a replica is done", Verb::Demote, Expected::Done).await?;
+        self.step(report, out, "probe reports a replica", Verb::Probe, replica).await?;
+        self.step(report, out, "demote succeeds on a replica", Verb::Demote, Expected::Done).await?;
         Ok(())
     }
 
-    /// A look at what does not run must not say that it does; how else it says so is its own business.
+    /// Checks that `is-alive` does not report a stopped resource as healthy. Any negative outcome is accepted.
     async fn is_seen_to_be_gone(&mut self, report: &mut Report, out: &mut Out) -> Result<(), Failure> {
-        let began = Instant::now();
+        let start = Instant::now();
         let (what, outcome) =
-            ("is-alive does not find it alive", self.call(Verb::IsAlive, self.deadline).await?);
+            ("is-alive fails when stopped", self.call(Verb::IsAlive, self.deadline).await?);
         if outcome.is_good() {
-            let reason = format!("`is-alive` of what is offline says: {outcome}");
-            return report.fell(out, what, reason, outcome.output, began.elapsed());
+            let reason = format!("`is-alive` on a stopped resource returned: {outcome}");
+            return report.fell(out, what, reason, outcome.output, start.elapsed());
         }
-        report.passed(out, what, began.elapsed())
+        report.passed(out, what, start.elapsed())
     }
 
-    /// What is ended by force may leave something behind that `offline` has to clear away. Not every type
-    /// can be ended so; one that says so is not wrong.
+    /// Checks that `offline` cleans up after a forced termination. Not every type supports `terminate`, so an
+    /// explicit rejection skips the step.
     async fn terminate(&mut self, report: &mut Report, out: &mut Out) -> Result<(), Failure> {
-        let (what, done) = ("terminate of what runs", Expected::Done);
-        if !self.step(report, out, "online once more", Verb::Online, done).await? {
+        let (what, done) = ("terminate while running", Expected::Done);
+        if !self.step(report, out, "online again", Verb::Online, done).await? {
             return Ok(());
         }
-        let began = Instant::now();
+        let start = Instant::now();
         let outcome = self.call(Verb::Terminate, self.deadline).await?;
         if Expected::Refused.is_met_by(&outcome) {
             report.skipped(out, what, &outcome.to_string())?;
         } else {
-            self.judge(report, out, what, Verb::Terminate, done, outcome, began.elapsed())?;
+            self.judge(report, out, what, Verb::Terminate, done, outcome, start.elapsed())?;
         }
-        self.step(report, out, "offline after that is done", Verb::Offline, done).await?;
-        let what = "nothing runs after that";
+        self.step(report, out, "offline succeeds after terminate", Verb::Offline, done).await?;
+        let what = "not running after terminate";
         self.step(report, out, what, Verb::Probe, Expected::DoesNotRun).await?;
         Ok(())
     }
 
-    /// A call that is cut short must be answered, and `offline` must mend what it left.
+    /// Checks that a call that exceeds its deadline returns, and that `offline` cleans up after it.
     async fn cut_short(&mut self, report: &mut Report, out: &mut Out) -> Result<(), Failure> {
-        let began = Instant::now();
+        let start = Instant::now();
         let outcome = self.call(Verb::Online, TOO_SHORT).await?;
-        let what = "an online that is cut short is answered";
+        let what = "an interrupted online returns";
         let cut = matches!(outcome.verdict, Verdict::Done | Verdict::Failed { failure: Reason::TimedOut });
         match cut {
-            true => report.passed(out, what, began.elapsed())?,
-            false => report.fell(out, what, outcome.to_string(), outcome.output, began.elapsed())?,
+            true => report.passed(out, what, start.elapsed())?,
+            false => report.fell(out, what, outcome.to_string(), outcome.output, start.elapsed())?,
         }
-        self.step(report, out, "offline mends what it left", Verb::Offline, Expected::Done).await?;
-        let what = "nothing is left of it";
+        self.step(report, out, "offline cleans up after the interruption", Verb::Offline, Expected::Done).await?;
+        let what = "not running after the cleanup";
         self.step(report, out, what, Verb::Probe, Expected::DoesNotRun).await?;
         Ok(())
     }

@@ -1,19 +1,19 @@
-//! `--set NAME=VALUE`, held against what the type takes.
+//! Parses `--set NAME=VALUE` and validates it against the parameters of the type.
 
 use crate::failure::Failure;
 use model::desired::Value;
 use resource_api::{Kind, TypeDescription};
 use std::collections::BTreeMap;
 
-/// Reads `NAME=VALUE`.
+/// Parses `NAME=VALUE`.
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("expected a parameter's name and its value, such as ip=10.0.0.100".to_owned()),
+        _ => Err("expected NAME=VALUE, such as ip=10.0.0.100".to_owned()),
     }
 }
 
-/// The parameters as the type gets them.
+/// Converts the `--set` options to typed parameters and validates them.
 pub(super) fn parse_parameters(
     set: &[(String, String)],
     description: &TypeDescription,
@@ -29,13 +29,13 @@ pub(super) fn parse_parameters(
     if problems.is_empty() {
         return Ok(given);
     }
-    let failure = Failure::usage(format!("{} cannot be tested with these parameters", description.name));
+    let failure = Failure::usage(format!("invalid parameters for {}", description.name));
     let failure = problems.into_iter().fold(failure, Failure::because);
     Err(failure.next(format!("steadfast type show {}, which lists its parameters", description.name)))
 }
 
-/// As the declarative file would have it: a number or a flag where the type takes one, a list where one
-/// is written, else the text.
+/// Types a value as the cluster configuration would: a list if it is written as one, a number or a flag if the
+/// parameter has that kind, otherwise text.
 fn value(text: &str, kind: Option<&Kind>) -> Value {
     #[derive(serde::Deserialize)]
     struct Line {

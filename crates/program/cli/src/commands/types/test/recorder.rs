@@ -1,4 +1,4 @@
-//! Sees which files are read while a resource lives: a process of its own follows all that a monitor starts.
+//! Records the files that a resource reads. A separate process traces everything that a monitor starts.
 
 use crate::failure::Failure;
 use std::cell::RefCell;
@@ -6,17 +6,17 @@ use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::process::{Child, Command, Stdio};
 
-/// One follower for each monitor.
+/// The tracer processes, one for each monitor.
 #[derive(Default)]
 pub(super) struct Recorder(RefCell<Vec<Child>>);
 
 impl Recorder {
-    /// Follows what this monitor starts from now on.
+    /// Starts tracing the processes that the monitor with PID `monitor` starts from now on.
     pub(super) fn follow(&self, monitor: u32) -> Result<(), Failure> {
         let failure = |error: String| {
-            Failure::new("what the resource uses cannot be recorded")
+            Failure::new("cannot record the files that the resource uses")
                 .because(error)
-                .next("sudo steadfast type test …, without --record to test it only")
+                .next("run `sudo steadfast type test …`, or omit --record to run only the test")
         };
         let spawned = Command::new("/proc/self/exe")
             .arg("trace")
@@ -26,23 +26,23 @@ impl Recorder {
             .stderr(Stdio::piped())
             .spawn();
         let mut child = spawned.map_err(|error| failure(error.to_string()))?;
-        let said = child.stdout.as_mut().is_some_and(|out| out.read_exact(&mut [0]).is_ok());
-        if said {
+        let is_ready = child.stdout.as_mut().is_some_and(|out| out.read_exact(&mut [0]).is_ok());
+        if is_ready {
             self.0.borrow_mut().push(child);
             return Ok(());
         }
-        // It ends when it cannot follow.
-        let ended = child.wait_with_output().map_err(|error| failure(error.to_string()))?;
-        Err(failure(String::from_utf8_lossy(&ended.stderr).trim().to_owned()))
+        // The tracer exits if it cannot trace.
+        let output = child.wait_with_output().map_err(|error| failure(error.to_string()))?;
+        Err(failure(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
     }
 
-    /// What was read.
+    /// Stops all tracers and returns the paths that were read.
     pub(super) fn end(&self) -> BTreeSet<String> {
         let mut files = BTreeSet::new();
         for child in self.0.borrow_mut().drain(..) {
-            // The end of its input has it tell.
-            let said = child.wait_with_output().map(|output| output.stdout).unwrap_or_default();
-            let paths = said.split(|byte| *byte == 0).filter(|path| !path.is_empty());
+            // Closing its standard input makes the tracer print its results.
+            let stdout = child.wait_with_output().map(|output| output.stdout).unwrap_or_default();
+            let paths = stdout.split(|byte| *byte == 0).filter(|path| !path.is_empty());
             files.extend(paths.map(|path| String::from_utf8_lossy(path).into_owned()));
         }
         files

@@ -7,23 +7,23 @@ use crate::render::wrap;
 use serde::Serialize;
 use std::time::Duration;
 
-/// What came of a step.
+/// The result of one step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Step {
-    /// What was held.
+    /// The description of the check.
     step: String,
-    /// Whether it held.
+    /// Whether the check passed.
     result: Held,
-    /// Why not, or why nobody knows; of what held, what the type said besides.
+    /// The reason for a failure or skip; for a passed step, any note from the type.
     #[serde(skip_serializing_if = "String::is_empty")]
     reason: String,
-    /// The end of what the type printed, if it did not hold.
+    /// The tail of the type's output, if the step failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     output: String,
     took_ms: u64,
 }
 
-/// Whether something held.
+/// The verdict of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Held {
@@ -32,7 +32,7 @@ pub(super) enum Held {
     Skipped,
 }
 
-/// All steps so far.
+/// The steps completed so far.
 pub(super) struct Report {
     json: bool,
     steps: Vec<Step>,
@@ -47,15 +47,15 @@ impl Report {
         self.count(Held::Failed)
     }
 
-    fn count(&self, held: Held) -> usize {
-        self.steps.iter().filter(|step| step.result == held).count()
+    fn count(&self, result: Held) -> usize {
+        self.steps.iter().filter(|step| step.result == result).count()
     }
 
     pub(super) fn passed(&mut self, out: &mut Out, what: &str, took: Duration) -> Result<(), Failure> {
         self.add(out, what, Held::Passed, String::new(), String::new(), took)
     }
 
-    /// It holds, and there is something to say about it.
+    /// Records a passed step with a note.
     pub(super) fn noted(
         &mut self,
         out: &mut Out,
@@ -99,19 +99,19 @@ impl Report {
         Ok(())
     }
 
-    /// The sum, or the document.
+    /// Prints the totals, or the JSON document.
     pub(super) fn end(&self, out: &mut Out) -> Result<(), Failure> {
         if self.json {
             return out.json(&self.steps);
         }
         let [passed, failed, skipped] =
-            [Held::Passed, Held::Failed, Held::Skipped].map(|held| self.count(held));
+            [Held::Passed, Held::Failed, Held::Skipped].map(|result| self.count(result));
         out.say(&format!("{passed} passed, {failed} failed, {skipped} skipped"));
         Ok(())
     }
 }
 
-/// Where the text of a step begins.
+/// The column at which the text of a step starts.
 const TEXT: usize = 7;
 
 fn line(step: &Step, width: Option<u16>) -> String {
@@ -120,12 +120,12 @@ fn line(step: &Step, width: Option<u16>) -> String {
         Held::Failed => tone("FAILED", Tone::Bad),
         Held::Skipped => tone("-     ", Tone::Doubt),
     };
-    let mut said = clean(&step.step);
+    let mut summary = clean(&step.step);
     if !step.reason.is_empty() {
-        said.push_str(&format!(": {}", clean(&step.reason)));
+        summary.push_str(&format!(": {}", clean(&step.reason)));
     }
-    let mut text = format!("{word} {}\n", wrap(&said, width, TEXT));
-    // What it printed, as it printed it, but beside the rest.
+    let mut text = format!("{word} {}\n", wrap(&summary, width, TEXT));
+    // The type's output is indented but not wrapped.
     for printed in step.output.lines() {
         text.push_str(&format!("       | {}\n", clean(printed)));
     }

@@ -1,4 +1,4 @@
-//! The workspace of a test: a folder, and a cgroup where there can be one, as a daemon would give them.
+//! The workspace of a test: a directory and, if possible, a cgroup, as a daemon would provide them.
 
 use crate::failure::Failure;
 use process::Cgroup;
@@ -6,24 +6,24 @@ use resource_api::message::Place;
 use std::path::PathBuf;
 use tempfile::TempDir;
 
-/// Both are removed with it; a cgroup in which something of the resource still runs stays.
+/// The directory and the cgroup are removed on drop. A cgroup that still contains processes remains.
 pub(super) struct Workspace {
-    folder: TempDir,
+    dir: TempDir,
     cgroup: Option<PathBuf>,
 }
 
 impl Workspace {
     pub(super) fn new() -> Result<Self, Failure> {
-        let folder = tempfile::tempdir()
-            .map_err(|error| Failure::new("cannot make a temporary folder").because(error))?;
-        // Without one, what the resource starts is held together by process groups.
+        let dir = tempfile::tempdir()
+            .map_err(|error| Failure::new("cannot create a temporary directory").because(error))?;
+        // Without a cgroup, the resource's processes are tracked by process group.
         let name = format!("steadfast-type-test-{}", std::process::id());
         let cgroup = Cgroup::writable_base().and_then(|base| Cgroup::below(&base, &name).ok());
-        Ok(Self { folder, cgroup: cgroup.map(|cgroup| cgroup.path().to_owned()) })
+        Ok(Self { dir, cgroup: cgroup.map(|cgroup| cgroup.path().to_owned()) })
     }
 
     pub(super) fn place(&self) -> Place {
-        let (run_dir, cgroup) = (self.folder.path().to_owned(), self.cgroup.clone());
+        let (run_dir, cgroup) = (self.dir.path().to_owned(), self.cgroup.clone());
         Place { node: "localhost".to_owned(), run_dir, cgroup }
     }
 }
@@ -32,8 +32,8 @@ impl Drop for Workspace {
     fn drop(&mut self) {
         let Some(cgroup) = &self.cgroup else { return };
         let below = std::fs::read_dir(cgroup).into_iter().flatten().flatten().map(|entry| entry.path());
-        for folder in below.filter(|path| path.is_dir()).chain([cgroup.clone()]) {
-            let _ = std::fs::remove_dir(folder);
+        for dir in below.filter(|path| path.is_dir()).chain([cgroup.clone()]) {
+            let _ = std::fs::remove_dir(dir);
         }
     }
 }
