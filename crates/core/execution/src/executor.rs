@@ -1,13 +1,12 @@
-//! The leader's half: which steps of a plan are taken now.
+//! The leader's side of execution: selects the steps of a plan that are dispatched now.
 //!
-//! A plan is made anew whenever anything changes, so a step whose turn it is waits for nothing in its plan.
-//! All of them are taken at once: whatever may run in parallel does, and nothing waits for what it does not
-//! need. What is asked and not answered yet is remembered here, and nothing else; a successor that knows
-//! nothing of it may ask once more, and nodes and database take that for what it is.
+//! The plan is recomputed on every change, so a step is due when it has no predecessor in the current plan. All
+//! due steps are dispatched together, so independent steps run in parallel. The executor tracks only outstanding
+//! requests. A new leader does not know them and may send them again; nodes and the database tolerate duplicates.
 //!
-//! Two things are not in plans. The ownerships of a node that is lost are revoked, which begins the wait for
-//! them. And of what is waited for, the plan only knows the wall clock, which may jump: before an ownership
-//! is given to somebody else, the caller's own clock is asked again (`may_take`).
+//! The executor adds two things that plans do not contain. It revokes the ownerships of a lost node, which starts
+//! the takeover wait. And because plans use the wall clock, which can jump, it checks the wait against the caller's
+//! monotonic clock (`may_take_over`) before it assigns a group to another node.
 
 use crate::order::{Order, Reports, is_of_newcomer};
 use model::stored::{ClusterState, Command, CopyStage, GroupRecord};
@@ -16,50 +15,51 @@ use planner::{Action, Plan, Standing, State, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A request of the leader to the database or to a node.
+/// A request from the leader to the cluster database or to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Dispatch {
-    /// A node is to own a group.
+    /// Assign a group to a node.
     Own {
         /// The group.
         group: GroupName,
-        /// The node that the change concerns.
+        /// The new owner.
         node: NodeId,
-        /// Only if this is still its latest generation.
+        /// The assignment applies only if this is still the group's latest generation.
         if_generation: Generation,
-        /// It is moved because it failed.
+        /// Whether the group is moved because it failed.
         failover: bool,
     },
-    /// A copy may become the primary, or is none any more.
+    /// Designate an instance as primary, or withdraw the designation.
     SetPrimary {
         /// The group.
         group: GroupName,
-        /// The node that the change concerns.
+        /// The node of the instance.
         node: NodeId,
-        /// The ownership in which that holds.
+        /// The generation of the ownership to which the change applies.
         generation: Generation,
-        /// Whether the copy is primary from now on.
+        /// Whether the instance is primary from now on.
         primary: bool,
     },
-    /// A node is lost: what it owns may be somebody else's after the wait.
+    /// Revoke the ownerships of a lost node. Other nodes may take them over after the takeover wait.
     Revoke {
-        /// The node that the change concerns.
+        /// The lost node.
         node: NodeId,
-        /// The copies, each with its ownership.
+        /// The groups, each with the generation of its ownership.
         copies: Vec<(GroupName, Generation)>,
     },
-    /// Copies that a lost node had: the wait for copies of a clone is over, or the node is back and has nothing of them.
+    /// Release revoked ownerships: the takeover wait for an instance of a clone has elapsed, or the node has
+    /// returned and runs nothing of the group.
     Free {
-        /// The node that the change concerns.
+        /// The former owner.
         node: NodeId,
-        /// The copies, each with its ownership.
+        /// The groups, each with the generation of its ownership.
         copies: Vec<(GroupName, Generation)>,
     },
-    /// A node is to do something.
+    /// Send an order to a node.
     Order {
-        /// The node that the change concerns.
+        /// The recipient.
         node: NodeId,
-        /// The order for it.
+        /// The order.
         order: Order,
     },
 }
@@ -89,111 +89,111 @@ impl From<Dispatch> for Request {
     }
 }
 
-/// The key of a request that is under way.
+/// Identifies an outstanding request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
-    /// A step.
+    /// A step of a plan.
     Step(Action, GroupName, Option<ResourceName>, NodeId),
-    /// The revocation of what a node has, or its end.
+    /// The revocation (`true`) or the release (`false`) of a node's ownerships.
     Node(NodeId, bool),
-    /// A copy is no primary any more.
+    /// The withdrawal of an instance's designation as primary.
     Demoted(GroupName, NodeId),
 }
 
 /// The state of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Flight {
-    /// Nobody has answered yet. `wanted_again`: a later plan wanted the same step. Its inputs may hold the result
-    /// already, so the answer need not bring any other news.
+    /// Sent, with no response yet. `wanted_again` is set if a later plan contained the same step. That plan's inputs
+    /// may already have included the result, in which case no further input change follows the response.
     Asked { wanted_again: bool },
-    /// The node does it, and says so in this report and later ones.
+    /// The node accepted the order at this time. Its reports show the progress from this incarnation and number on.
     Accepted(Incarnation, u64, Moment),
-    /// It is done as of this revision, which is not known here yet.
+    /// Committed at this revision, which this node may not have applied yet.
     Done(Revision),
-    /// It was refused, or nobody answered: not again before this.
+    /// Refused or unanswered. Not retried before this time.
     Until(Moment),
-    /// It is not asked yet: an older ownership may still have effects. To be looked at again then.
+    /// Not sent yet, because an older ownership may still have effects. Checked again at this time.
     Waits(Moment),
 }
 
-/// What was refused is asked again so much later.
+/// The delay before a refused request is retried.
 const AGAIN: Duration = Duration::from_millis(250);
 
-/// What waits for an older ownership to end is looked at so often: a wait is a second or more.
+/// The poll interval while an older ownership has not ended. A takeover wait lasts a second or more.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// A release that was ordered is written down by its node; it is ordered again if that takes longer.
+/// An accepted order is sent again if its result, such as a recorded release, has not appeared within this time.
 const RELEASE: Duration = Duration::from_secs(2);
 
-/// A leader's half.
+/// Turns plans into requests, and tracks the outstanding ones.
 #[derive(Debug, Default)]
 pub struct Executor {
     flights: BTreeMap<Key, Flight>,
-    /// An answer came for a step that a later plan wanted too: the next step may be due without any other news.
+    /// A response arrived for a step that a later plan also contained. The next step may be due with no new input.
     is_overtaken: bool,
 }
 
-/// All that decides what is taken now.
+/// The inputs that decide which steps are dispatched.
 #[derive(Clone, Copy)]
 pub struct Situation<'a> {
-    /// On this node's CLOCK_BOOTTIME.
+    /// The current time on this node's CLOCK_BOOTTIME.
     pub now: Moment,
-    /// In milliseconds since 1970.
+    /// The wall-clock time in milliseconds since the Unix epoch.
     pub wall_ms: u64,
-    /// The database.
+    /// The cluster database.
     pub state: &'a ClusterState,
-    /// What nodes say.
+    /// The latest report of each node.
     pub reports: &'a Reports,
-    /// How each member is.
+    /// The availability of each member.
     pub standing: &'a BTreeMap<NodeId, Standing>,
-    /// Whether what that node owns of a group may be somebody else's now.
+    /// Whether the given node's instance of a group may be taken over now.
     pub may_take: &'a dyn Fn(&GroupName, NodeId) -> bool,
 }
 
 impl Executor {
-    /// What to ask now, for this plan. Each is answered by [`Self::accepted`], [`Self::done`] or
-    /// [`Self::refused`].
-    pub fn next(&mut self, at: &Situation<'_>, plan: &Plan) -> Vec<(Key, Dispatch)> {
-        let mut out = Vec::new();
+    /// Returns the requests to send for this plan. Pass the result of each to [`Self::record_accepted`],
+    /// [`Self::record_committed`] or [`Self::record_refused`].
+    pub fn next(&mut self, inputs: &Situation<'_>, plan: &Plan) -> Vec<(Key, Dispatch)> {
+        let mut dispatches = Vec::new();
         self.is_overtaken = false;
-        let mut current = self.promotions(at);
+        let mut current = self.promotions(inputs);
         let to_promote: BTreeSet<(GroupName, NodeId)> = current.iter().filter_map(promotion).collect();
         let wanted =
-            at.lost().chain(at.demoted(plan)).chain(plan.steps.iter().filter_map(|step| at.step(step)));
+            inputs.lost().chain(inputs.demoted(plan)).chain(plan.steps.iter().filter_map(|step| inputs.step(step)));
         for (key, dispatch) in wanted {
-            // A node that was told to promote, and has not said yet that it is at it, may be.
-            let gives_up = matches!(&dispatch, Dispatch::SetPrimary { group, node, primary: false, .. }
+            // A node that was ordered to promote may be promoting although it has not reported that yet.
+            let withdraws_promotion = matches!(&dispatch, Dispatch::SetPrimary { group, node, primary: false, .. }
                 if to_promote.contains(&(group.clone(), *node)));
-            if gives_up {
+            if withdraws_promotion {
                 continue;
             }
             current.insert(key.clone());
-            if !at.may(&dispatch) {
-                // Its time comes without any news; a plan cannot know when, since it only has the wall clock.
-                self.flights.insert(key, Flight::Waits(at.now.plus(LOOK)));
-            } else if !self.is_under_way(at, &key) {
+            if !inputs.may(&dispatch) {
+                // No input changes when the wait ends, and the plan cannot schedule it: it has only the wall clock.
+                self.flights.insert(key, Flight::Waits(inputs.now.plus(LOOK)));
+            } else if !self.is_under_way(inputs, &key) {
                 self.flights.insert(key.clone(), Flight::Asked { wanted_again: false });
-                out.push((key, dispatch));
+                dispatches.push((key, dispatch));
             } else if let Some(Flight::Asked { wanted_again }) = self.flights.get_mut(&key) {
                 *wanted_again = true;
             }
         }
-        // What is not wanted any more may be wanted again, and then at once.
-        self.flights.retain(|key, flight| matches!(flight, Flight::Asked { .. }) || current.contains(key));
-        out
+        // Forget requests that the plan no longer contains, so that they are sent immediately if they reappear.
+        self.flights.retain(|key, request| matches!(request, Flight::Asked { .. }) || current.contains(key));
+        dispatches
     }
 
-    /// The node does it; this and later reports of that life say how far it is.
+    /// Records that a node accepted an order. Its reports show the progress from `incarnation` and `report` on.
     pub fn accepted(&mut self, now: Moment, key: &Key, incarnation: Incarnation, report: u64) {
         self.answered(key, Flight::Accepted(incarnation, report, now));
     }
 
-    /// Notes that a request is done, as the database shows from this revision on.
+    /// Records that a request was committed to the database at `revision`.
     pub fn done(&mut self, key: &Key, revision: Revision) {
         self.answered(key, Flight::Done(revision));
     }
 
-    /// Notes that a request was refused, or that nobody answered.
+    /// Records that a request was refused or received no response.
     pub fn refused(&mut self, now: Moment, key: &Key) {
         self.flights.insert(key.clone(), Flight::Until(now.plus(AGAIN)));
     }
@@ -203,52 +203,52 @@ impl Executor {
         self.is_overtaken |= before == Some(Flight::Asked { wanted_again: true });
     }
 
-    /// When something that was refused, or waits, may be asked; zero: now.
+    /// The earliest time at which a request is retried or checked again. Zero means immediately.
     #[must_use]
     pub fn next_moment(&self) -> Option<Moment> {
         if self.is_overtaken {
             return Some(Moment::default());
         }
-        let until = self.flights.values().filter_map(|flight| match flight {
+        let until = self.flights.values().filter_map(|request| match request {
             Flight::Until(until) | Flight::Waits(until) => Some(*until),
-            Flight::Accepted(_, _, at) => Some(at.plus(RELEASE)),
+            Flight::Accepted(_, _, accepted_at) => Some(accepted_at.plus(RELEASE)),
             Flight::Asked { .. } | Flight::Done(_) => None,
         });
         until.min()
     }
 
-    /// Those that were told to promote, of which no report has come since.
-    fn promotions(&self, at: &Situation<'_>) -> BTreeSet<Key> {
-        let unheard = |(key, flight): &(&Key, &Flight)| match (key, flight) {
+    /// The promotion orders that the node has not yet covered in a report.
+    fn promotions(&self, inputs: &Situation<'_>) -> BTreeSet<Key> {
+        let is_unreported = |(key, request): &(&Key, &Flight)| match (key, request) {
             (Key::Step(Action::Promote, _, _, _), Flight::Asked { .. }) => true,
-            (Key::Step(Action::Promote, _, _, node), Flight::Accepted(incarnation, number, told)) => {
-                let report = at.reports.latest(*node).filter(|report| report.incarnation == *incarnation);
-                report.is_some_and(|report| report.number < *number) && at.now < told.plus(RELEASE)
+            (Key::Step(Action::Promote, _, _, node), Flight::Accepted(incarnation, number, accepted_at)) => {
+                let report = inputs.reports.latest(*node).filter(|report| report.incarnation == *incarnation);
+                report.is_some_and(|report| report.number < *number) && inputs.now < accepted_at.plus(RELEASE)
             }
             _ => false,
         };
-        self.flights.iter().filter(unheard).map(|(key, _)| key.clone()).collect()
+        self.flights.iter().filter(is_unreported).map(|(key, _)| key.clone()).collect()
     }
 
-    fn is_under_way(&self, at: &Situation<'_>, key: &Key) -> bool {
+    fn is_under_way(&self, inputs: &Situation<'_>, key: &Key) -> bool {
         match self.flights.get(key) {
             None | Some(Flight::Waits(_)) => false,
             Some(Flight::Asked { .. }) => true,
-            Some(Flight::Done(revision)) => at.state.revision < *revision,
-            Some(Flight::Until(until)) => at.now < *until,
-            Some(Flight::Accepted(incarnation, number, told)) => {
+            Some(Flight::Done(revision)) => inputs.state.revision < *revision,
+            Some(Flight::Until(until)) => inputs.now < *until,
+            Some(Flight::Accepted(incarnation, number, accepted_at)) => {
                 let Key::Step(action, _, _, node) = key else { return false };
-                let report = at.reports.latest(*node).filter(|report| report.incarnation == *incarnation);
-                let unheard = report.is_some_and(|report| report.number < *number);
-                let written_down =
+                let report = inputs.reports.latest(*node).filter(|report| report.incarnation == *incarnation);
+                let is_unreported = report.is_some_and(|report| report.number < *number);
+                let awaits_result =
                     matches!(action, Action::Release | Action::Probe | Action::Promote | Action::Demote);
-                unheard && at.now < told.plus(RELEASE) || written_down && at.now < told.plus(RELEASE)
+                is_unreported && inputs.now < accepted_at.plus(RELEASE) || awaits_result && inputs.now < accepted_at.plus(RELEASE)
             }
         }
     }
 }
 
-/// The copy whose promotion a key stands for.
+/// The group and node of a promotion step; `None` for any other key.
 fn promotion(key: &Key) -> Option<(GroupName, NodeId)> {
     match key {
         Key::Step(Action::Promote, group, _, node) => Some((group.clone(), *node)),
@@ -257,10 +257,10 @@ fn promotion(key: &Key) -> Option<(GroupName, NodeId)> {
 }
 
 impl Situation<'_> {
-    /// What lost nodes own.
+    /// Revokes the ownerships of lost nodes, and releases revoked ownerships that can no longer have effects.
     fn lost(&self) -> impl Iterator<Item = (Key, Dispatch)> + '_ {
         let mut held: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
-        let mut over: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
+        let mut ended: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
         for (group, record) in &self.state.groups {
             let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
             for (node, copy) in &record.copies {
@@ -270,7 +270,7 @@ impl Situation<'_> {
                         held.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
                     CopyStage::Revoked if lost && is_clone && (self.may_take)(group, *node) => {
-                        over.entry(*node).or_default().push((group.clone(), copy.generation));
+                        ended.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
                     CopyStage::Revoked
                         if !lost
@@ -278,7 +278,7 @@ impl Situation<'_> {
                             && !(self.may_take)(group, *node)
                             && self.has_ended(group, *node) =>
                     {
-                        over.entry(*node).or_default().push((group.clone(), copy.generation));
+                        ended.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
                     _ => {}
                 }
@@ -287,54 +287,54 @@ impl Situation<'_> {
         let held =
             held.into_iter().map(|(node, copies)| (Key::Node(node, true), Dispatch::Revoke { node, copies }));
         held.chain(
-            over.into_iter().map(|(node, copies)| (Key::Node(node, false), Dispatch::Free { node, copies })),
+            ended.into_iter().map(|(node, copies)| (Key::Node(node, false), Dispatch::Free { node, copies })),
         )
     }
 
-    /// Whether a node says that nothing of a group is open or runs there, and has applied every revocation. It can start
-    /// nothing in a revoked ownership any more. One that was restarted does not release that by itself, and without this
-    /// other nodes would wait for ever where nothing but a release ends the wait.
+    /// Whether a node has applied every revocation and reports that the group is neither open nor running there.
+    /// Such a node can no longer start anything under the revoked ownership. A restarted daemon does not release a
+    /// revoked ownership itself, so without this check a wait that only a release can end would last indefinitely.
     fn has_ended(&self, group: &GroupName, node: NodeId) -> bool {
         let report = self.reports.latest(node).filter(|report| report.revision >= self.state.owned_as_of);
         report.is_some_and(|report| {
             report.groups.get(group).is_none_or(|copy| {
-                copy.open.is_none() && !copy.resources.values().any(|one| one.state.may_run())
+                copy.open.is_none() && !copy.resources.values().any(|resource| resource.state.may_run())
             })
         })
     }
 
-    /// Copies that the database has for primary, that say themselves that they are none, and are not to become
-    /// one just now.
+    /// Withdraws the designation of instances that are primary in the database, but that report being neither primary
+    /// nor promoting, and that the plan does not promote.
     fn demoted(&self, plan: &Plan) -> Vec<(Key, Dispatch)> {
-        let mut out = Vec::new();
+        let mut dispatches = Vec::new();
         for (group, record) in &self.state.groups {
             for (node, copy) in record.copies.iter().filter(|(_, copy)| copy.primary) {
-                let there = self.standing.get(node).is_some_and(|standing| *standing != Standing::Down);
-                let Some(report) = self.reports.latest(*node).filter(|_| there) else { continue };
+                let is_up = self.standing.get(node).is_some_and(|standing| *standing != Standing::Down);
+                let Some(report) = self.reports.latest(*node).filter(|_| is_up) else { continue };
                 let promotes = |step: &Step| {
                     step.action == Action::Promote
                         && step.group == *group
                         && self.state.node_named(&step.node).is_some_and(|(id, _)| id == *node)
                 };
-                let is_one = report.groups.get(group).is_some_and(|copy| copy.primary || copy.promoting);
-                if !is_one && !plan.steps.iter().any(promotes) {
+                let is_primary = report.groups.get(group).is_some_and(|copy| copy.primary || copy.promoting);
+                if !is_primary && !plan.steps.iter().any(promotes) {
                     let (group, node, generation) = (group.clone(), *node, copy.generation);
                     let key = Key::Demoted(group.clone(), node);
-                    out.push((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
+                    dispatches.push((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
                 }
             }
         }
-        out
+        dispatches
     }
 
-    /// What a step asks for, if it is its turn.
+    /// The request for a step; `None` if the step is not due or is already in progress.
     fn step(&self, step: &Step) -> Option<(Key, Dispatch)> {
         if !step.after.is_empty() || step.not_before_ms.is_some_and(|at| at > self.wall_ms) {
             return None;
         }
         let (node, _) = self.state.node_named(&step.node)?;
-        let nothing = GroupRecord::default();
-        let record = self.state.groups.get(&step.group).unwrap_or(&nothing);
+        let empty = GroupRecord::default();
+        let record = self.state.groups.get(&step.group).unwrap_or(&empty);
         let key = Key::Step(step.action, step.group.clone(), step.resource.clone(), node);
         if step.action == Action::Acquire {
             let failover = failed_elsewhere(record, node);
@@ -350,7 +350,7 @@ impl Situation<'_> {
         let report = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
         let is_primary = report.is_some_and(|copy| copy.primary || copy.promoting);
         if step.action == Action::Demote && copy.is_some_and(|copy| copy.primary) && !is_primary {
-            // It was chosen, and has not begun.
+            // The instance was designated as primary, but its promotion has not begun.
             let group = step.group.clone();
             return Some((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
         }
@@ -368,7 +368,7 @@ impl Situation<'_> {
         Some((key, Dispatch::Order { node, order }))
     }
 
-    /// Whether nobody else can have effects under an older ownership, where one is to be given.
+    /// Whether a request may be sent. An assignment must wait until no older ownership can have effects.
     fn may(&self, dispatch: &Dispatch) -> bool {
         let Dispatch::Own { group, node, .. } = dispatch else { return true };
         let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
@@ -378,22 +378,22 @@ impl Situation<'_> {
         is_clone || others.all(|other| (self.may_take)(group, *other))
     }
 
-    /// Whether the node says that it is at it.
+    /// Whether the node reports that the step is in progress.
     fn is_being_done(&self, step: &Step, node: NodeId) -> bool {
         let copy = self.reports.latest(node).and_then(|report| report.groups.get(&step.group));
-        let state = copy.zip(step.resource.as_ref()).and_then(|(copy, one)| copy.resources.get(one));
-        let state = state.map(|one| one.state);
+        let state = copy.zip(step.resource.as_ref()).and_then(|(copy, resource)| copy.resources.get(resource));
+        let state = state.map(|resource| resource.state);
         match step.action {
             Action::Start => state == Some(State::Starting),
             Action::Stop => state == Some(State::Stopping),
-            // What is being promoted is demoted when it is one.
+            // An instance that is being promoted is demoted only after the promotion has finished.
             Action::Promote | Action::Demote => copy.is_some_and(|copy| copy.promoting),
             _ => false,
         }
     }
 }
 
-/// Whether a group comes to a node because it failed elsewhere since it was moved last.
+/// Whether the group has failed on another node since its last failover.
 fn failed_elsewhere(record: &GroupRecord, node: NodeId) -> bool {
     let last = record.failovers.iter().max();
     let of_group = record.failures.iter().filter(|failure| !is_of_newcomer(&failure.reason));

@@ -1,16 +1,17 @@
 //! The leader's decision to fence, as a state machine.
 //!
-//! A node is fenced if it has a [`Cause`] that outlasts its grace period, and only if the fence has a purpose
-//! ([`has_purpose`]). Each node has its own attempt, so a device that hangs delays no other node:
+//! A node is fenced if it has a [`Cause`] that outlasts its grace period, and only if fencing would let another node
+//! start a group ([`has_purpose`]). Each node has its own attempt, so a device that hangs delays no other node:
 //!
 //! ```text
 //!   CheckPurpose --> Fence --> wait for silence --> ConfirmDown --> PowerOn
 //!        ^-- next device --'
 //! ```
 //!
-//! The caller runs each [`Operation`], passes its result to [`Fencer::finish`], and calls [`Fencer::poll`] again. Groups are
-//! released only after a device has confirmed the fence and the node is silent, and only for the incarnation that was
-//! recorded before the device was used. Leases and watchdogs run independently, so a failing device delays no takeover.
+//! The caller runs each [`Operation`], passes its result to [`Fencer::finish`], and calls [`Fencer::poll`] again.
+//! Groups are released only after a device has confirmed the fence and the node's heartbeats have stopped, and only for
+//! the incarnation that was recorded before the device was used. Leases and watchdogs work independently of fencing, so
+//! a failing device does not delay a takeover.
 
 mod cause;
 
@@ -24,7 +25,8 @@ use std::time::Duration;
 /// The interval at which [`Fencer::poll`] must be called.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a node may still be heard after its device has confirmed the fence. Longer than the silence of any profile.
+/// How long heartbeats may still arrive after a device has confirmed the fence. Longer than the time after which any
+/// profile considers a silent node down.
 pub const POWER_OFF_CONFIRM_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a node must be lost before it is fenced.
@@ -33,35 +35,36 @@ pub const FENCE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// How long a failed stop is retried before its node is fenced.
 const STOP_FAILED_GRACE_PERIOD: Duration = Duration::from_secs(20);
 
-/// The least time between two fences of a node for failed stops. Without it, the node could reboot in a loop.
+/// The minimum interval between two fences of a node for failed stops. Without it, the node could reboot in a loop.
 const STOP_FAILED_FENCE_INTERVAL: Duration = Duration::from_secs(3600);
 
 const FENCE_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 const PURPOSE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 
-/// After a power failure, nodes boot at different speeds. One that this daemon has never heard gets this long.
+/// After a power failure, nodes boot at different speeds. A node from which this daemon has never received a heartbeat
+/// is not fenced until this long after the first poll.
 const COLD_START_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
-/// After a longer gap between two polls this process was stalled, and other nodes may only seem lost.
+/// A longer gap between two polls means that this process stalled, so other nodes may only appear to be lost.
 const STALL_THRESHOLD: Duration = POLL_INTERVAL.saturating_mul(3);
 
 /// A node that has fence devices, as this node sees it now.
 #[derive(Debug, Clone)]
 pub struct Target {
-    /// Its devices, in the order in which they are tried.
+    /// The node's fence devices, in the order in which they are tried.
     pub devices: Vec<AbsolutePath>,
-    /// Its incarnation in the database.
+    /// The node's incarnation in the database.
     pub recorded: Option<Incarnation>,
     /// The incarnation whose heartbeats arrive, if any do.
     pub heard: Option<Incarnation>,
-    /// Whether this daemon has ever heard it.
+    /// Whether this daemon has ever received a heartbeat from the node.
     pub was_seen: bool,
-    /// Why it needs fencing. Always `None` unless this node is the leader.
+    /// Why the node needs fencing. Always `None` unless this node is the leader.
     pub cause: Option<Cause>,
 }
 
-/// Work that takes time. A node has at most one operation in progress.
+/// An asynchronous operation. A node has at most one in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
     /// Evaluate [`has_purpose`].
@@ -70,18 +73,18 @@ pub enum Operation {
     Fence(AbsolutePath),
     /// Write `ConfirmDown` for this incarnation.
     ConfirmDown(Option<Incarnation>),
-    /// Restore the power with the device that has just switched it off.
+    /// Restore power with the device that has just powered the node off.
     PowerOn(AbsolutePath),
 }
 
 /// The result of an [`Operation`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It succeeded. For `CheckPurpose`: there is a purpose. For `Fence`: the device confirms that the node is off.
+    /// The operation succeeded. For `CheckPurpose`, fencing has a purpose; for `Fence`, the device confirms power-off.
     Succeeded,
     /// A storage fence has cut the node off and released its groups. The node keeps running.
     StorageFenced,
-    /// It failed, or its result is unknown.
+    /// The operation failed, or its result is unknown.
     Failed,
 }
 
@@ -90,13 +93,13 @@ pub enum Outcome {
 pub enum Effect {
     /// Start an operation.
     Run(Operation),
-    /// The node is this one. Transfer the leadership, so that the next leader fences it.
+    /// The node to fence is the leader itself. Transfer leadership, so that the next leader fences it.
     HandOver(Cause),
-    /// Log that the node is not fenced, for lack of a purpose.
+    /// Log that the node is not fenced, because no other node would start its groups.
     Deferred(Cause),
-    /// Log and record that the last `Fence` has ended the node.
+    /// Log and record that the last `Fence` operation stopped the node.
     Fenced(Cause),
-    /// Distrust this device: the node has outlived its fence.
+    /// Stop trusting this device: the node is still running although the device confirmed the fence.
     StillRunning(AbsolutePath),
 }
 
@@ -119,7 +122,7 @@ pub struct Fencer {
 
 #[derive(Debug, Default)]
 struct Progress {
-    /// The present cause, and since when a cause of its kind has lasted.
+    /// The current cause, and the time since which a cause of its kind has been present.
     cause: Option<(Cause, Moment)>,
     retry_at: Moment,
     stop_failed_retry_at: Moment,
@@ -131,7 +134,7 @@ struct Progress {
 struct Attempt {
     cause: Cause,
     untried: VecDeque<AbsolutePath>,
-    /// The node's incarnation before the present device was used, in the database and by its heartbeats.
+    /// The node's incarnation before the current device was used, according to the database and to its heartbeats.
     recorded: Option<Incarnation>,
     heard: Option<Incarnation>,
     phase: Phase,
@@ -149,13 +152,13 @@ enum Phase {
     },
     Confirming(AbsolutePath),
     PoweringOn,
-    /// The device has switched off something else, which gets its power back before the next device is tried.
+    /// The device powered off a different machine. Power is restored before the next device is tried.
     Reverting,
 }
 
 impl Fencer {
-    /// Advances every attempt, and starts those that are due. An attempt outlasts this node's leadership, so that a node
-    /// that was switched off is also switched on; but it tries no further device.
+    /// Advances every attempt, and starts those that are due. An attempt continues after this node loses leadership, so
+    /// that a node that was powered off is powered on again, but it tries no further device.
     pub fn poll(
         &mut self,
         now: Moment,
@@ -179,7 +182,7 @@ impl Fencer {
         effects
     }
 
-    /// Notes the result of the operation that is in progress for `node`.
+    /// Records the result of the operation that is in progress for `node`.
     pub fn finish(&mut self, node: NodeId, outcome: Outcome) {
         if let Some(attempt) = self.nodes.get_mut(&node).and_then(|progress| progress.attempt.as_mut()) {
             attempt.outcome = Some(outcome);
@@ -203,7 +206,7 @@ impl Progress {
         self.cause = cause.map(|cause| (cause.clone(), since.filter(|_| !was_stalled).unwrap_or(now)));
     }
 
-    /// The present cause, once it has outlasted its grace period.
+    /// The current cause, once it has outlasted its grace period.
     fn due_cause(&self, now: Moment) -> Option<Cause> {
         let (cause, since) = self.cause.as_ref()?;
         let due = match cause {
@@ -246,7 +249,7 @@ impl Progress {
             (Phase::Fencing(_), Some(Outcome::Failed)) | (Phase::Reverting, Some(_)) => {
                 self.check_purpose(now, attempt.untried)
             }
-            // Also after a failed write: the node releases its groups itself when it is back, or is fenced again.
+            // Even if the write failed: the node releases its groups itself when it returns, or is fenced again.
             (Phase::Confirming(device), Some(_)) => {
                 self.run(attempt, Phase::PoweringOn, Operation::PowerOn(device))
             }
@@ -260,7 +263,7 @@ impl Progress {
         }
     }
 
-    /// The step before each device, because the previous one may have taken minutes.
+    /// Checks the purpose before each device is used, because the previous device may have taken minutes.
     fn check_purpose(&mut self, now: Moment, untried: VecDeque<AbsolutePath>) -> Vec<Effect> {
         let Some(cause) = self.due_cause(now) else { return Vec::new() };
         if untried.is_empty() {
@@ -284,7 +287,7 @@ impl Progress {
         vec![Effect::Run(operation)]
     }
 
-    /// Ends the attempt if its cause has gone while the purpose was checked.
+    /// Fences with the next device. Ends the attempt if its cause disappeared during the purpose check.
     fn try_next_device(&mut self, now: Moment, mut attempt: Attempt, target: &Target) -> Vec<Effect> {
         if self.due_cause(now).is_none_or(|cause| discriminant(&cause) != discriminant(&attempt.cause)) {
             return Vec::new();
@@ -312,7 +315,7 @@ impl Progress {
             Some(_) if is_former => {
                 (Effect::StillRunning(device.clone()), Phase::Reverting, Operation::PowerOn(device))
             }
-            // The node was reset and is back. It may own groups again, and releases the former ones itself.
+            // The node was reset and has returned. It may own groups again, and releases its earlier ownerships itself.
             Some(_) => (fenced, Phase::PoweringOn, Operation::PowerOn(device)),
         };
         std::iter::once(effect).chain(self.run(attempt, phase, operation)).collect()

@@ -1,12 +1,13 @@
 //! The forecast: whether each group is protected against the loss of a node, by which node, and after how long.
 //!
-//! [`forecast`] is a pure function of the database and the leader's view. It applies the loss of each node to the view and
-//! asks the planner, so it predicts what the leader would decide. `status`, `apply`, `explain`, the console, the metrics and
-//! the alarms show its result; `check` and `plan --if` run the same hypotheses on a view from [`add_takeover_terms`].
+//! [`forecast`] is a pure function of the database and the leader's view. It applies the loss of each node to the view
+//! and runs the planner, so it predicts what the leader would decide. `status`, `apply`, `explain`, the console, the
+//! metrics and the alarms show its result; `check` and `plan --if` run the same hypotheses on a view from
+//! [`add_takeover_terms`].
 //!
 //! * `conditions`: the voters, broken links and unusable devices.
 //! * `terms`: how long a successor waits for a lost node.
-//! * `design`: the same cluster without faults, to tell lost protection from protection that never existed.
+//! * `design`: the same cluster without faults, to distinguish lost protection from protection that never existed.
 //! * `health`: whether a group runs as configured.
 //! * [`alarms`]: when these findings become alarms.
 
@@ -39,27 +40,27 @@ pub type Forecast = BTreeMap<GroupName, GroupForecast>;
 /// Whether a group survives the loss of any one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProtectionState {
-    /// It does, without an administrator.
+    /// The group survives without an administrator's intervention.
     Protected,
-    /// It does not, because of a fault or an administrator's action.
+    /// The group does not survive, because of a fault or an administrator's action.
     Unprotected,
-    /// It does not, and would not with this configuration and equipment even if nothing were wrong.
+    /// The group would not survive with this configuration and equipment even if there were no fault.
     ByDesign,
-    /// It does not run.
+    /// The group is not running.
     Inactive,
 }
 
 /// The forecast for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupForecast {
-    /// Whether it runs as configured now.
+    /// Whether the group currently runs as configured.
     pub health: Health,
-    /// Whether it survives the loss of any one node.
+    /// Whether the group survives the loss of any one node.
     pub protection: ProtectionState,
-    /// The nodes whose loss affects it. The first one is the most important: a loss that it does not survive, otherwise
-    /// the loss of its owner or primary.
+    /// The node losses that affect the group. The first is the most important: a loss that the group does not survive,
+    /// otherwise the loss of its owner or primary.
     pub losses: Vec<NodeLoss>,
-    /// The terms of a takeover from its owner; `None` for a clone, and if no other node may run it.
+    /// The terms of a takeover from the owner; `None` for a clone, or if no other node may run the group.
     pub terms: Option<TakeoverTerms>,
 }
 
@@ -110,7 +111,7 @@ pub fn forecast_after_apply(state: &ClusterState, mut view: View, spec: &Cluster
         |spec: &'_ ClusterSpec, name: &GroupName| spec.group(name).map(|group| group.resources.clone());
     for (name, record) in &mut next.groups {
         if resources(&state.spec, name) != resources(spec, name) {
-            // Its protection will follow the new resources, and its failures will be cleared.
+            // The group's protection will follow the new resources, and its failures will be cleared.
             record.copies.clear();
             view.groups.entry(name.clone()).or_default().failures.clear();
         }

@@ -1,29 +1,29 @@
 //! Evicted nodes that still hold groups: how they are named, and which member `confirm-down` applies to.
 //!
-//! A name can be used again after an eviction, while the evicted machine may still run its groups. Plans, alarms and
+//! A name can be reused after an eviction, while the evicted machine may still run its groups. Plans, alarms and
 //! commands identify nodes by name, so such a former member is called `NAME-former-NUMBER`.
 
 use model::stored::{ClusterState, CopyRecord};
 use model::{Generation, GroupName, NodeId, NodeName};
 
-/// The longest node name: a DNS label.
+/// The maximum length of a node name, which is a DNS label.
 const NAME_LEN_MAX: usize = 63;
 
 /// The member to which `confirm-down` applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DownMember {
-    /// The current member of this name.
+    /// The current member with this name.
     Current(NodeName),
     /// An evicted member.
     Former(NodeId),
 }
 
-/// The reason for which `confirm-down` is refused.
+/// The reason why `confirm-down` is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfirmRefusal {
     /// No node has or had the name.
     Unknown,
-    /// The current member of this name is up.
+    /// The current member with this name is up.
     IsUp(NodeName),
     /// Several machines with the name hold groups. Each of these names selects one.
     Ambiguous(Vec<NodeName>),
@@ -52,26 +52,26 @@ pub fn held_groups(state: &ClusterState, id: NodeId) -> Vec<(GroupName, Generati
     copies(state, id).map(|(group, copy)| (group.clone(), copy.generation)).collect()
 }
 
-/// The former members of this name that hold groups.
+/// The former members with this name that hold groups.
 fn former_holders(state: &ClusterState, name: &NodeName) -> Vec<NodeId> {
-    let named = state.evicted.iter().filter(|(_, gone)| gone.name == *name).map(|(id, _)| *id);
+    let named = state.evicted.iter().filter(|(_, evicted_node)| evicted_node.name == *name).map(|(id, _)| *id);
     named.filter(|id| copies(state, *id).next().is_some()).collect()
 }
 
-/// The name under which a former member is shown: its own, unless that could mean another machine.
+/// The name under which a former member is shown: its own name, or an alias if that name is ambiguous.
 #[must_use]
 pub fn display_name(state: &ClusterState, id: NodeId) -> Option<NodeName> {
     let name = &state.evicted.get(&id)?.name;
     let is_reused =
-        state.node_named(name).is_some() || former_holders(state, name).iter().any(|it| *it != id);
+        state.node_named(name).is_some() || former_holders(state, name).iter().any(|other| *other != id);
     if is_reused { former_alias(state, id) } else { Some(name.clone()) }
 }
 
-/// Finds the member that an administrator means by `name`. `needs_confirmation` is true for an ownership that is never
+/// Resolves `name` to the member that is confirmed down. `needs_confirmation` is true for an ownership that is never
 /// taken over automatically.
 ///
 /// # Errors
-/// [`ConfirmRefusal`].
+/// Fails if the name is unknown or ambiguous, or if the member is up.
 pub fn down_member(
     state: &ClusterState,
     name: &NodeName,
@@ -86,7 +86,7 @@ pub fn down_member(
     let current_holds = current.is_some_and(|id| !is_up(id) && copies(state, id).next().is_some());
     let mut former = former_holders(state, name);
     if current_holds {
-        // An old ownership that blocks nothing must not get in the way of the usual command.
+        // An old ownership that blocks no takeover must not make the plain name ambiguous.
         former.retain(|id| copies(state, *id).any(|(group, copy)| needs_confirmation(group, *id, copy)));
     }
     match (former.as_slice(), current) {
@@ -95,11 +95,11 @@ pub fn down_member(
             let mut evicted = state.evicted.iter().rev();
             let is_meant =
                 |id: NodeId, own: &NodeName| own == name || former_alias(state, id).as_ref() == Some(name);
-            if let Some((id, _)) = evicted.find(|(id, gone)| is_meant(**id, &gone.name)) {
+            if let Some((id, _)) = evicted.find(|(id, evicted_node)| is_meant(**id, &evicted_node.name)) {
                 return Ok(DownMember::Former(*id));
             }
             let mut aliased =
-                state.nodes.iter().filter(|(_, it)| current_alias(&it.name).as_ref() == Some(name));
+                state.nodes.iter().filter(|(_, node)| current_alias(&node.name).as_ref() == Some(name));
             match (aliased.next(), aliased.next()) {
                 (Some((id, record)), None) => if_down(*id, &record.name),
                 _ => Err(ConfirmRefusal::Unknown),
@@ -126,8 +126,8 @@ mod tests {
     fn state_with(name: &str, is_rejoined: bool, holders: &[u64]) -> ClusterState {
         let (mut state, at) = (ClusterState::default(), Timestamp::default());
         for id in [2, 3] {
-            let gone = json!({ "name": name, "certificate": "", "at": at, "by": "" });
-            state.evicted.insert(NodeId(id), serde_json::from_value(gone).unwrap());
+            let evicted_node = json!({ "name": name, "certificate": "", "at": at, "by": "" });
+            state.evicted.insert(NodeId(id), serde_json::from_value(evicted_node).unwrap());
         }
         let current = json!({
             "name": name, "endpoints": [], "certificate": "", "protocol": { "min": 2, "max": 2 }, "software": "1",

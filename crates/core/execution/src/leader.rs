@@ -24,17 +24,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use view::Inputs;
 
-/// The longest time between two polls. Not every change of the inputs wakes the loop.
+/// The maximum interval between two polls. Not every input change wakes the loop.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a node may take to accept an order. It may have to wait for the database first.
 pub const ORDER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Both clocks are slewed alike. If they diverge by more than this, the wall clock was set.
+/// The boot clock and the wall clock are slewed alike. If they diverge by more than this, the wall clock was stepped.
 const CLOCK_STEP_TOLERANCE_MS: u64 = 100;
 
 /// The most frequent cause of a plan.
-const CAUSE_REPORT: &str = "a node said what runs on it";
+const CAUSE_REPORT: &str = "a node reported a state change";
 
 /// The latest reports of all nodes, with a counter of their changes.
 #[derive(Debug, Clone, Default)]
@@ -46,7 +46,7 @@ pub struct Inbox {
 }
 
 impl Inbox {
-    /// Stores a report, and returns the answer for its sender.
+    /// Stores a report, and returns the acknowledgement for its sender.
     pub fn receive(&mut self, report: Report) -> Sequel {
         let node = report.node;
         let latest = |reports: &Reports| reports.latest(node).map(|known| (known.incarnation, known.number));
@@ -60,13 +60,13 @@ impl Inbox {
 /// The result of a dispatched step.
 #[derive(Debug, Clone, Copy)]
 pub enum StepResult {
-    /// The database shows it from this revision on.
+    /// The step was committed to the database at this revision.
     Done(Revision),
     /// The node accepted the order. Its reports show the progress from this incarnation and number on.
     Ordered(Incarnation, u64),
-    /// The node or the database refused it, or the node did not answer.
+    /// The node or the database refused the step, or the node did not respond.
     Refused,
-    /// It was not committed: there may be no quorum.
+    /// The step was not committed; there may be no quorum.
     NotWritten,
 }
 
@@ -86,7 +86,7 @@ pub struct Planned {
     pub view: View,
     /// The plan.
     pub plan: Plan,
-    /// Why it was made; `None` if the plan is not worth recording.
+    /// Why the plan was made; `None` if it is not worth recording.
     pub cause: Option<String>,
     /// The requests to send. Each needs a call of [`Leader::step_finished`].
     pub dispatches: Vec<(Key, Dispatch)>,
@@ -101,13 +101,13 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Notes changes of the configuration. Followers call it too, so that the next leader knows of them.
+    /// Tracks changes of the configuration. Followers call it too, so that the next leader knows of them.
     pub fn observe_database(&mut self, state: &Arc<ClusterState>, clock: Clock) {
         self.corrections.note(state, clock.boot, clock.wall);
     }
 
-    /// This node is not the leader, or has no quorum. Returns whether it led until now; the caller then discards its
-    /// [`Inbox`].
+    /// Resets the state because this node is not the leader or has no quorum. Returns whether it led until now; the
+    /// caller then discards its [`Inbox`].
     pub fn step_down(&mut self) -> bool {
         self.executor = Executor::default();
         self.last.take().is_some()
@@ -151,7 +151,7 @@ impl Leader {
             clock,
         };
         let cause = match &self.last {
-            None => Some("a node began to lead".to_owned()),
+            None => Some("a node assumed leadership".to_owned()),
             Some(last) => last.cause_to_replan(&fingerprint, inputs.state),
         };
         let is_due = self.executor.next_moment().is_some_and(|next| next <= clock.boot);
@@ -188,7 +188,7 @@ struct Fingerprint {
     inbox_version: u64,
     standings: BTreeMap<NodeId, Standing>,
     impaired: Vec<NodeId>,
-    /// How many resources wait for a disk or an address that another group still has.
+    /// The number of resources that wait for a disk or an address that another group still holds.
     occupied: usize,
     clock: Clock,
 }
@@ -217,23 +217,24 @@ impl LastPlan {
             causes.push(format!("the cluster database is at revision {}", current.revision.0));
         }
         if current.occupied < last.occupied {
-            causes.push("a disk or an address is free".to_owned());
+            causes.push("a disk or an address was released".to_owned());
         }
         if current.inbox_version != last.inbox_version {
             causes.push(CAUSE_REPORT.to_owned());
         }
         let moments = self.steps.iter().filter_map(|step| step.not_before_ms).chain(self.next_ms);
         if moments.min().is_some_and(|next_ms| current.clock.wall.unix_ms() >= next_ms) {
-            causes.push("a moment came that the plan before waited for".to_owned());
+            causes.push("a wait in the previous plan elapsed".to_owned());
         }
         if wall_clock_was_set(last.clock, current.clock) {
-            causes.push("the wall clock was set".to_owned());
+            causes.push("the wall clock was stepped".to_owned());
         }
         (!causes.is_empty()).then(|| causes.join("; "))
     }
 }
 
-/// Plans state their waits in wall-clock time. After a step of that clock, the wait for a lease might take a day.
+/// Detects a step of the wall clock. Plans state their waits in wall-clock time, so without a new plan the wait for a
+/// lease could be extended by the size of the step.
 fn wall_clock_was_set(earlier: Clock, now: Clock) -> bool {
     let elapsed_ms = u64::try_from(now.boot.since(earlier.boot).as_millis()).unwrap_or(u64::MAX);
     now.wall.unix_ms().abs_diff(elapsed_ms.saturating_add(earlier.wall.unix_ms())) > CLOCK_STEP_TOLERANCE_MS
@@ -253,7 +254,7 @@ mod tests {
         let day_ms = 86_400_000;
         let was_set = |boot_ms, wall_ms| wall_clock_was_set(at(5_000, day_ms), at(boot_ms, wall_ms));
         assert!(!was_set(6_000, day_ms + 1_000));
-        assert!(!was_set(6_000, day_ms + 1_090), "two readings one after the other");
+        assert!(!was_set(6_000, day_ms + 1_090), "the clocks are not read at the same instant");
         assert!(was_set(6_000, 1_000), "a day back");
         assert!(was_set(6_000, 2 * day_ms), "a day ahead");
         assert!(!was_set(3_605_000, day_ms + 3_600_000), "an hour without a plan");

@@ -1,22 +1,25 @@
-//! Carrying out plans: the leader's half and the node's half, as state machines without I/O.
+//! Plan execution on the leader and on each node, as state machines without I/O.
 //!
-//! The leader plans whenever anything is not as its last plan assumed, and of each plan only the steps that
-//! wait for nothing are taken ([`executor`]): an ownership is proposed to the database, everything else is an
-//! [`Order`] to a node. The node's half ([`runner`]) does what it is ordered, as far as it may: it holds each
-//! order against what it owns and against its lease, keeps gates and monitors told of deadlines, and stops
-//! by itself what it may no longer run. What is the case on a node, it says in a [`Report`].
+//! The leader replans whenever an input of its last plan changes, and dispatches only the steps that have no
+//! unmet prerequisite ([`executor`]). A change of ownership is proposed to the cluster database; every other step
+//! becomes an [`Order`] to a node. The node ([`runner`]) checks each order against its ownerships and its lease,
+//! passes lease deadlines to the gates and resource monitors, and stops any group that it may no longer run,
+//! without waiting for an order. It sends its state to the leader in a [`Report`].
 //!
 //! ```text
 //!   leader:  reports, database --> overview (a View) --> planner --> executor --> orders, proposals
-//!   node:    orders, lease, database, monitors' words --> runner --> calls, gates, deadlines, reports
+//!   node:    orders, lease, database, monitor results --> runner --> calls, gates, deadlines, reports
 //! ```
 //!
-//! Nothing here remembers a plan: a leader that dies in the middle of one leaves nothing to be finished. Its
-//! successor reads the database and the reports, and plans anew. That is also why a step is never waited for
-//! in here: the state that it leads to is.
+//! No plan is persisted, so a leader that fails in the middle of one leaves nothing to resume. The next leader
+//! reads the database and the reports, and plans again. For the same reason, the code waits for the state that a
+//! step produces, never for the step itself.
 //!
-//! Deliberately absent: choosing places (crate `planner`), counting leases (crate `lease`), and all I/O.
-//! Read next: [`order`], [`runner`], [`executor`]; then [`leader`] and [`member`], the loops around them.
+//! An *instance* is a group on one node; a clone has several. An *ownership* is a node's right to run an instance
+//! in one generation.
+//!
+//! Placement (crate `planner`), lease accounting (crate `lease`) and all I/O are outside this crate.
+//! Read next: [`order`], [`runner`], [`executor`]; then [`leader`] and [`member`], the loops that drive them.
 
 pub mod executor;
 pub mod fencing;

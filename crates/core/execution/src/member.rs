@@ -1,4 +1,4 @@
-//! The loop of every node around its [`Runner`]: applying the database, requesting the lease, and reporting to the leader.
+//! The loop that drives each node's [`Runner`]: applies the database, requests the lease, and reports to the leader.
 //!
 //! The daemon and the simulation drive the same code. They supply the clock and deliver the messages.
 
@@ -8,13 +8,13 @@ use model::{Moment, NodeId};
 use std::time::Duration;
 
 /// An unchanged report is repeated at this interval. It carries the applied revision, and a leader that has lost the
-/// earlier reports answers it with a request for a full one.
+/// earlier reports responds with a request for a full one.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the leader may take to answer a report.
+/// How long the leader may take to acknowledge a report.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The delay after a report that the leader did not answer.
+/// The delay before a report that the leader did not acknowledge is retried.
 pub const REPORT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How long an order waits for its revision to be applied on the node. Less than [`crate::leader::ORDER_TIMEOUT`].
@@ -22,7 +22,7 @@ pub const ORDER_REVISION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Passes a new state of the database to the runner of node `me`.
 ///
-/// Returns whether the node has received its first group. It must then request its lease at once.
+/// Returns whether the node has received its first group. It must then request its lease immediately.
 pub fn apply_database(runner: &mut Runner, clock: Clock, me: NodeId, state: &ClusterState) -> bool {
     let owned_nothing = runner.owns_nothing();
     runner.has_own_storage(state.shared_storage(me).is_none());
@@ -47,7 +47,7 @@ pub fn on_heartbeat(runner: &mut Runner, clock: Clock, lease: Duration) -> Optio
 /// A report to send.
 #[derive(Debug)]
 pub struct OutgoingReport {
-    /// Identifies the attempt in [`Reporter::finished`].
+    /// Identifies the attempt in [`Reporter::record_response`].
     pub attempt: u64,
     /// The recipient.
     pub leader: NodeId,
@@ -64,12 +64,12 @@ pub struct Reporter {
     /// The number of the report in flight.
     in_flight: Option<u64>,
     attempt: u64,
-    /// When the report in flight times out; without one, when the next report is due even if nothing changes.
+    /// When the report in flight times out. If none is in flight, when the next report is due even without a change.
     deadline: Moment,
 }
 
 impl Reporter {
-    /// The report that is due, if any. `number` is [`Runner::number`], and `report_since` is [`Runner::report`].
+    /// The report that is due, if any. `number` is [`Runner::report_number`], and `report_since` is [`Runner::report`].
     pub fn poll(
         &mut self,
         now: Moment,
@@ -78,7 +78,7 @@ impl Reporter {
         report_since: impl FnOnce(u64) -> Option<Report>,
     ) -> Option<OutgoingReport> {
         if self.leader != leader {
-            // A new leader starts nothing on this node before it has a report, so the old one is not waited for.
+            // A new leader starts nothing on this node until it has a report, so do not wait for the old leader.
             *self = Self { leader, attempt: self.attempt, ..Self::default() };
         }
         let leader = leader?;
@@ -97,10 +97,10 @@ impl Reporter {
         Some(OutgoingReport { attempt: self.attempt, leader, report })
     }
 
-    /// Records the leader's answer to an attempt; `None` if the request failed.
-    pub fn finished(&mut self, now: Moment, attempt: u64, answer: Option<Sequel>) {
+    /// Records the leader's response to an attempt; `None` if the request failed.
+    pub fn finished(&mut self, now: Moment, attempt: u64, response: Option<Sequel>) {
         let Some(number) = self.in_flight.take_if(|_| attempt == self.attempt) else { return };
-        (self.acknowledged, self.deadline) = match answer {
+        (self.acknowledged, self.deadline) = match response {
             Some(Sequel::Known) => (number, now.plus(REPORT_INTERVAL)),
             Some(Sequel::SendAll) => (0, now),
             None => (0, now.plus(REPORT_RETRY_DELAY)),
@@ -163,6 +163,6 @@ mod tests {
         assert_eq!(poll(&mut reporter, 2_060, 1, 6), Some((4, 0)));
         assert_eq!(poll(&mut reporter, 2_061, 2, 6), Some((5, 0)));
         reporter.finished(Moment::from_ms(2_062), 4, Some(Sequel::Known));
-        assert_eq!(poll(&mut reporter, 2_063, 2, 7), None, "the former leader's answer is ignored");
+        assert_eq!(poll(&mut reporter, 2_063, 2, 7), None, "the former leader's response is ignored");
     }
 }

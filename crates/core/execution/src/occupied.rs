@@ -1,8 +1,8 @@
-//! What a group still runs although the file has given it to another one: a disk, an address, or the same under another
-//! name.
+//! Finds disks, addresses and renamed resources that one group may still hold although the cluster configuration has
+//! moved them to another group.
 //!
-//! They are known by what they are, not by the names of resources. The new owner waits until the old one has surely ended:
-//! its node says so, or its protection has run out.
+//! Resources are matched by what they control, not by name. The new group waits until the old resource has certainly
+//! stopped: its node reports that, or the takeover wait has elapsed.
 
 use crate::order::{CopyReport, Reports};
 use crate::overview::name;
@@ -11,29 +11,29 @@ use model::stored::{ClusterState, FormerResource};
 use model::{GroupName, NodeId, ResourceName};
 use planner::{Degree, NotReady, State, Takeover};
 
-/// Why resources cannot be started on any node yet, because what they need is still with somebody else.
+/// The resources that cannot start on any node yet, because another group still holds what they need.
 ///
-/// `is_there` says whether a node is; `takeover`, when another may have that resource of a lost node, whatever else its
-/// group has.
+/// `is_up` returns whether a node is available. `takeover` returns when a single resource of a lost node may be taken
+/// over, regardless of the other resources in its group.
 pub fn occupied(
     state: &ClusterState,
     reports: &Reports,
-    is_there: impl Fn(NodeId) -> bool,
+    is_up: impl Fn(NodeId) -> bool,
     takeover: impl Fn(&GroupName, NodeId, &ResourceName) -> Takeover,
 ) -> Vec<NotReady> {
-    let held = held_things(state, reports, is_there, takeover);
+    let held = held_things(state, reports, is_up, takeover);
     if held.is_empty() {
         return Vec::new();
     }
     let resources =
-        state.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |one| (&group.name, one)));
-    let waits = resources.filter_map(|(group, one)| {
-        // A group stops what it had before it starts what it has.
+        state.spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
+    let waits = resources.filter_map(|(group, resource)| {
+        // Within one group, the old resource is stopped before the new one starts.
         let (.., reason) =
-            held.iter().find(|(holder, former, _)| *holder != group && former.is_same_thing(one))?;
+            held.iter().find(|(holder, former, _)| *holder != group && former.is_same_thing(resource))?;
         Some(NotReady {
-            kind: one.kind.clone(),
-            resource: Some(format!("{group}/{}", one.name)),
+            kind: resource.kind.clone(),
+            resource: Some(format!("{group}/{}", resource.name)),
             reason: reason.clone(),
             degree: Degree::Unable,
         })
@@ -41,29 +41,29 @@ pub fn occupied(
     waits.collect()
 }
 
-/// What groups still have that the file has taken from them, each with the reason why nobody else can have it.
+/// The removed resources that their groups may still hold, each with the reason why no other group can use it.
 fn held_things<'a>(
     state: &'a ClusterState,
     reports: &Reports,
-    is_there: impl Fn(NodeId) -> bool,
+    is_up: impl Fn(NodeId) -> bool,
     takeover: impl Fn(&GroupName, NodeId, &ResourceName) -> Takeover,
 ) -> Vec<(&'a GroupName, &'a ResourceSpec, String)> {
     let mut held = Vec::new();
     for (group, record) in state.groups.iter().filter(|(_, record)| !record.former.is_empty()) {
         for (node, former) in
-            record.copies.keys().flat_map(|node| record.former.iter().map(move |one| (*node, one)))
+            record.copies.keys().flat_map(|node| record.former.iter().map(move |former| (*node, former)))
         {
-            // A node that has said so never starts it again: its last word counts when it is lost, too.
+            // A node that reported the stop never starts the resource again, so that holds even if it is lost.
             if former.stopped_on.contains(&node) || has_ended(state, reports, group, node, former) {
                 continue;
             }
-            let ends = match is_there(node) {
+            let status = match is_up(node) {
                 true => "which is stopping it".to_owned(),
                 false => match takeover(group, node, &former.spec.name) {
                     Takeover::Now => continue,
-                    Takeover::At(_) => "which is lost: its lease has to end first".to_owned(),
+                    Takeover::At(_) => "which is lost; its lease must expire first".to_owned(),
                     Takeover::Never(why) => {
-                        format!("which is lost, and {why}: see `steadfast node confirm-down`")
+                        format!("which is lost ({why}); see `steadfast node confirm-down`")
                     }
                 },
             };
@@ -74,14 +74,14 @@ fn held_things<'a>(
             held.push((
                 group,
                 &former.spec,
-                format!("{thing} is still with group {group} on {node}, {ends}"),
+                format!("{thing} is still held by group {group} on {node}, {status}"),
             ));
         }
     }
     held
 }
 
-/// Whether a node has heard of the change, and says that the resource does not run as it was.
+/// Whether a node has applied the configuration change and reports that the former resource is no longer running.
 fn has_ended(
     state: &ClusterState,
     reports: &Reports,
@@ -92,13 +92,13 @@ fn has_ended(
     let Some(report) = reports.latest(node).filter(|report| report.revision >= former.as_of) else {
         return false;
     };
-    let is = |copy: &CopyReport| copy.resources.get(&former.spec.name).map(|one| one.state);
-    let is = report.groups.get(group).and_then(is).unwrap_or(State::Offline);
+    let state_of = |copy: &CopyReport| copy.resources.get(&former.spec.name).map(|resource| resource.state);
+    let current = report.groups.get(group).and_then(state_of).unwrap_or(State::Offline);
     let spec = state.spec.group(group);
-    let runs_otherwise = spec
-        .is_some_and(|spec| spec.resources.iter().any(|one| one.name == former.spec.name))
-        && matches!(is, State::Online | State::Starting);
-    is == State::Offline || runs_otherwise
+    let runs_new_config = spec
+        .is_some_and(|spec| spec.resources.iter().any(|resource| resource.name == former.spec.name))
+        && matches!(current, State::Online | State::Starting);
+    current == State::Offline || runs_new_config
 }
 
 #[cfg(test)]
@@ -108,7 +108,7 @@ mod tests {
     use model::stored::{CopyRecord, CopyStage, EvictedRecord, GroupRecord};
     use model::{Generation, Incarnation, Revision, Timestamp};
 
-    /// Group `old` had the address, on node 1; the file of revision 7 gives it to `new`.
+    /// Group `old` had the address on node 1; the configuration at revision 7 moves it to group `new`.
     fn database() -> ClusterState {
         let ip = r#"{"name": "ip", "type": "ip-address", "exclusive": "gate", "parameters": {"address": "10.0.0.9/24"}}"#;
         let copy = CopyRecord {
@@ -129,7 +129,7 @@ mod tests {
             ..GroupRecord::default()
         };
         let new = format!(r#"{{"groups": [{{"name": "new", "resources": [{ip}]}}]}}"#);
-        let gone = EvictedRecord {
+        let evicted = EvictedRecord {
             name: "n1".parse().unwrap(),
             certificate: String::new(),
             at: Timestamp::default(),
@@ -139,20 +139,20 @@ mod tests {
         ClusterState {
             spec: serde_json::from_str(&new).unwrap(),
             groups: [("old".parse().unwrap(), record)].into(),
-            evicted: [(NodeId(1), gone)].into(),
+            evicted: [(NodeId(1), evicted)].into(),
             ..ClusterState::default()
         }
     }
 
-    /// What keeps `new` from starting, while node 1 says this of `old/ip`, as of that revision.
-    fn waits(revision: u64, is: State) -> Option<String> {
-        let found = occupied(&database(), &said(revision, is), |_| true, |_, _, _| Takeover::Now);
-        found.into_iter().next().map(|one| one.reason)
+    /// Why `new` cannot start while node 1 reports state `state` for `old/ip` at `revision`.
+    fn waits(revision: u64, state: State) -> Option<String> {
+        let found = occupied(&database(), &said(revision, state), |_| true, |_, _, _| Takeover::Now);
+        found.into_iter().next().map(|blocked| blocked.reason)
     }
 
-    fn said(revision: u64, is: State) -> Reports {
-        let one = ResourceReport { state: is, text: String::new() };
-        let copy = CopyReport { resources: [("ip".parse().unwrap(), one)].into(), ..CopyReport::default() };
+    fn said(revision: u64, state: State) -> Reports {
+        let resource = ResourceReport { state: state, text: String::new() };
+        let copy = CopyReport { resources: [("ip".parse().unwrap(), resource)].into(), ..CopyReport::default() };
         let mut reports = Reports::default();
         reports.take(Report {
             node: NodeId(1),
@@ -168,8 +168,8 @@ mod tests {
 
     #[test]
     fn the_new_owner_of_an_address_waits_until_the_old_one_has_stopped() {
-        let reason = "address 10.0.0.9 is still with group old on n1, which is stopping it";
-        assert_eq!(waits(6, State::Offline).as_deref(), Some(reason), "it has not heard of the change");
+        let reason = "address 10.0.0.9 is still held by group old on n1, which is stopping it";
+        assert_eq!(waits(6, State::Offline).as_deref(), Some(reason), "the change is not applied yet");
         assert_eq!(waits(7, State::Stopping).as_deref(), Some(reason));
         assert_eq!(waits(7, State::StopFailed).as_deref(), Some(reason));
         assert_eq!(waits(7, State::Offline), None);

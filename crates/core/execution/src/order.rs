@@ -1,6 +1,6 @@
 //! Orders from the leader to a node, and reports from a node to the leader.
 //!
-//! Both go between nodes of different versions: what is added has a default, and nothing is taken away.
+//! Both are exchanged between nodes of different versions: a new field needs a default, and no field may be removed.
 
 use model::{Generation, GroupName, Incarnation, NodeId, ResourceName, Revision, Timestamp};
 use planner::{Action, State};
@@ -13,85 +13,85 @@ use std::sync::Arc;
 pub struct Order {
     /// The action to take.
     pub action: Action,
-    /// The group to take it with.
+    /// The target group.
     pub group: GroupName,
-    /// With which resource of it; nothing: with the group.
+    /// The target resource; `None` if the action applies to the whole group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource: Option<ResourceName>,
-    /// In which ownership of the group. A node that has it in another one refuses.
+    /// The generation of the ownership. A node that owns the group in another generation refuses the order.
     pub generation: Generation,
     /// The node must have applied this revision of the database before it acts.
     pub revision: Revision,
-    /// Why, for events and logs.
+    /// The reason for the step, for events and logs.
     pub reason: String,
 }
 
-/// The state of a node: all of it, or the changes since an earlier report.
+/// The state of a node, either in full or as the changes since an earlier report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The node that reports.
     pub node: NodeId,
-    /// Which life of its daemon. Numbers of one life mean nothing in another.
+    /// The incarnation of its daemon. Report numbers are comparable only within one incarnation.
     pub incarnation: Incarnation,
-    /// Grows with every change.
+    /// The sequence number, which increases with every change.
     pub number: u64,
-    /// It says only what has changed since this number; zero: it is whole.
+    /// The report contains only the changes since this sequence number. Zero means a full report.
     pub since: u64,
-    /// What the node has applied of the database.
+    /// The latest database revision that the node has applied.
     pub revision: Revision,
-    /// Its daemon is asked to stop: what runs there should leave.
+    /// The daemon is shutting down, so its groups should be moved away.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
-    /// Groups of which anything is there, or was when `since` was told.
+    /// The groups on the node. In an incremental report, an empty entry removes the group.
     pub groups: BTreeMap<GroupName, CopyReport>,
 }
 
-/// A group on a node.
+/// The state of a group on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyReport {
-    /// The ownership in which it is open; none: it is closed.
+    /// The generation in which the group is open; `None` if it is closed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open: Option<Generation>,
-    /// It is primary.
+    /// Whether the instance is primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
-    /// It is just becoming the primary.
+    /// Whether a promotion is in progress.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub promoting: bool,
-    /// How well it would do as the primary, as it rates itself.
+    /// The promotion score that the instance reports. Higher is better.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotion: Option<i32>,
-    /// Its resources. Others are offline.
+    /// The group's resources. A resource without an entry is offline.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<ResourceName, ResourceReport>,
     /// Failures that are not in the database yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<FailureSeen>,
-    /// Resources that were added while it ran, and have not run yet. Leaders before protocol 3 ignore them.
+    /// Resources that were added while the group ran, and have not run yet. Leaders before protocol 3 ignore them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub added: BTreeSet<ResourceName>,
 }
 
 impl CopyReport {
-    /// Whether there is anything to say.
+    /// Whether there is nothing to report.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// A resource on a node.
+/// The state of a resource on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceReport {
     /// State of the resource.
     pub state: State,
-    /// What it last said, where that is worth telling: why it failed.
+    /// The resource's latest message, such as the reason for a failure; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
 }
 
-/// Why a resource cannot run on a node. It is sent as the text of [`ResourceReport`], which members of every
-/// version know and show.
+/// Why a resource cannot run on a node. It is encoded in the text of a [`ResourceReport`], which members of every
+/// version can read and display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cause {
     text: String,
@@ -99,6 +99,7 @@ pub struct Cause {
 }
 
 impl Cause {
+    // Other nodes parse these prefixes, including nodes of other versions. Do not change them.
     const CERTAIN: &str = "cannot run here: ";
     const DOUBTFUL: &str = "could not run here: ";
 
@@ -110,93 +111,93 @@ impl Cause {
         Self { text: format!("{}{why}", Self::DOUBTFUL), is_doubtful: true }
     }
 
-    /// The cause that a report tells, if it tells one.
+    /// Parses the cause from a report, if the report has one.
     fn read(report: &ResourceReport) -> Option<Self> {
         let is_down = matches!(report.state, State::Offline | State::Failed);
-        let is_doubtful = report.text.starts_with(Self::DOUBTFUL);
-        let is_cause = is_doubtful || report.text.starts_with(Self::CERTAIN);
-        (is_down && is_cause).then(|| Self { text: report.text.clone(), is_doubtful })
+        let is_unconfirmed = report.text.starts_with(Self::DOUBTFUL);
+        let is_cause = is_unconfirmed || report.text.starts_with(Self::CERTAIN);
+        (is_down && is_cause).then(|| Self { text: report.text.clone(), is_doubtful: is_unconfirmed })
     }
 
-    /// The whole text.
+    /// The full text, including the prefix.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The cause alone.
+    /// The text without the prefix.
     #[must_use]
     pub fn reason(&self) -> &str {
         let prefix = if self.is_doubtful { Self::DOUBTFUL } else { Self::CERTAIN };
         self.text.strip_prefix(prefix).unwrap_or(&self.text)
     }
 
-    /// Whether nobody can tell any more if it still holds.
+    /// Whether the cause can no longer be verified, and so may no longer apply.
     #[must_use]
     pub fn is_doubtful(&self) -> bool {
         self.is_doubtful
     }
 }
 
-/// The reason of a failure begins so if the resource is new in a group that runs. Such a failure says nothing of the
-/// node: the group stays where it is, and the resource is tried again there.
+/// The prefix of the failure reason of a resource that is new in a running group. Such a failure does not count against
+/// the node: the group stays there, and the resource is retried. The prefix is stored and parsed; do not change it.
 const OF_NEWCOMER: &str = "new in a running group: ";
 
-/// The reason of a failure of a resource that is new in a group that runs.
+/// Marks a failure reason as that of a resource that is new in a running group.
 pub(crate) fn reason_of_newcomer(why: &str) -> String {
     format!("{OF_NEWCOMER}{why}")
 }
 
-/// Whether a failure is one of a resource that is new in a group that runs.
+/// Whether a failure reason is that of a resource that is new in a running group.
 #[must_use]
 pub fn is_of_newcomer(reason: &str) -> bool {
     reason.starts_with(OF_NEWCOMER)
 }
 
 impl ResourceReport {
-    /// Whether its start failed, and is repeated after a pause.
+    /// Whether the start failed and will be retried after a delay.
     #[must_use]
     pub fn waits_to_start(&self) -> bool {
         self.state == State::Starting && !self.text.is_empty()
     }
 
-    /// Why the resource cannot run on the node that reports, if something outside it is the cause.
+    /// Why the resource cannot run on the reporting node, if the cause is external to the resource.
     #[must_use]
     pub fn cause(&self) -> Option<Cause> {
         Cause::read(self)
     }
 }
 
-/// A failure, as its node noticed it.
+/// A resource failure, as detected by its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailureSeen {
     /// The resource that failed.
     pub resource: ResourceName,
-    /// When, on that node's wall clock.
+    /// The time of the failure, on that node's wall clock.
     pub at: Timestamp,
-    /// It could not be started, rather than having run.
+    /// Whether the resource failed to start, as opposed to failing while it ran.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_start: bool,
-    /// Why, in a line.
+    /// A one-line reason.
     pub reason: String,
 }
 
-/// The leader's answer to a report.
+/// The leader's response to a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Sequel {
-    /// It is known now.
+    /// The report was accepted.
     Known,
-    /// Something before it is not known: a whole one is wanted.
+    /// The leader lacks an earlier report, and requests a full one.
     SendAll,
 }
 
-/// The last reports of all nodes, as their leader has them. Shared, so that a copy costs nothing.
+/// The latest report of each node, as held by the leader. Reports are reference-counted, so cloning is cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reports(BTreeMap<NodeId, Arc<Report>>);
 
 impl Reports {
-    /// Takes in a report.
+    /// Merges a full or incremental report into the node's known state.
     pub fn take(&mut self, report: Report) -> Sequel {
         let Some(known) = self.0.get_mut(&report.node).filter(|_| report.since > 0) else {
             return match report.since {
@@ -210,11 +211,11 @@ impl Reports {
         if known.incarnation != report.incarnation || known.number < report.since {
             return Sequel::SendAll;
         }
-        // Nothing has changed on the node since this number, up to this revision.
+        // The node's state as of this sequence number still holds at the newer revision.
         if report.number >= known.number && report.revision > known.revision {
             Arc::make_mut(known).revision = report.revision;
         }
-        // One that was overtaken says nothing new.
+        // Ignore the contents of a report that arrives out of order.
         if report.number > known.number {
             let known = Arc::make_mut(known);
             known.number = report.number;
@@ -230,27 +231,27 @@ impl Reports {
     }
 
     fn whole(&mut self, mut report: Report) {
-        let overtaken =
+        let is_newer =
             |known: &Arc<Report>| known.incarnation == report.incarnation && known.number > report.number;
-        if self.0.get(&report.node).is_some_and(overtaken) {
+        if self.0.get(&report.node).is_some_and(is_newer) {
             return;
         }
         report.groups.retain(|_, copy| !copy.is_empty());
         self.0.insert(report.node, Arc::new(report));
     }
 
-    /// The last report of a node.
+    /// The latest report of a node.
     #[must_use]
     pub fn latest(&self, node: NodeId) -> Option<&Report> {
         self.0.get(&node).map(Arc::as_ref)
     }
 
-    /// A node's word counts no more: it is gone, or its daemon began anew.
+    /// Discards a node's report, because the node is gone or its daemon has restarted.
     pub fn forget(&mut self, node: NodeId) {
         self.0.remove(&node);
     }
 
-    /// All of them.
+    /// Iterates over the latest reports of all nodes.
     pub fn iter(&self) -> impl Iterator<Item = &Report> {
         self.0.values().map(Arc::as_ref)
     }
@@ -284,8 +285,8 @@ mod tests {
         assert_eq!(reports.take(report(2, 1, &[])), Sequel::SendAll, "nothing is known");
         reports.take(report(2, 0, &[]));
         assert_eq!(reports.take(report(9, 5, &[])), Sequel::SendAll, "3 to 5 are not known");
-        let other_life = Report { incarnation: Incarnation([2; 8]), ..report(3, 2, &[]) };
-        assert_eq!(reports.take(other_life), Sequel::SendAll);
+        let restarted = Report { incarnation: Incarnation([2; 8]), ..report(3, 2, &[]) };
+        assert_eq!(reports.take(restarted), Sequel::SendAll);
     }
 
     #[test]

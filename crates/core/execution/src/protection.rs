@@ -1,7 +1,7 @@
-//! The protection of a group's exclusivity on its node, which decides how long a successor waits.
+//! Determines how a group's exclusivity is enforced on its node, which decides how long a successor waits.
 //!
-//! It is said of what the *holder* has in place, as that is in the database, because the holder cannot be
-//! asked when it matters. The sum itself is crate `lease`'s ([`lease::Bound`]).
+//! The input is the gate and watchdog that the cluster database records for the *owner*, because the owner cannot be
+//! queried once it is lost. Crate `lease` computes the wait itself ([`lease::Bound`]).
 
 mod confined;
 
@@ -15,7 +15,7 @@ use model::{GroupName, NodeId, ResourceName, TypeName};
 use std::cell::LazyCell;
 use std::time::Duration;
 
-/// The figures that leases run with, out of a profile's timers and the administrator's words.
+/// Builds the lease configuration from a profile's timers and the administrator's stall and pause settings.
 #[must_use]
 pub fn figures(
     heartbeat: Duration,
@@ -39,17 +39,17 @@ pub fn figures(
 /// The target of a resource's gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GateOf {
-    /// An address.
+    /// A virtual IP address.
     Address,
-    /// Its processes, in a cgroup of its own.
+    /// The resource's processes, in a dedicated cgroup.
     Processes,
-    /// A service of systemd, in a slice of its own.
+    /// A systemd service, in a dedicated slice.
     Unit,
-    /// Nothing that a node could gate: a plug-in is in its host's cgroup, and other units of systemd have no processes.
+    /// Nothing can be gated: a plug-in runs in its host's cgroup, and other systemd unit types have no processes.
     Nothing,
 }
 
-/// The target of the gate of a resource of this type.
+/// The gate target for a resource of this type.
 #[must_use]
 pub fn gate_of(kind: &TypeName) -> GateOf {
     match kind.as_str() {
@@ -61,11 +61,11 @@ pub fn gate_of(kind: &TypeName) -> GateOf {
     }
 }
 
-/// Kinds of units of systemd that have no processes.
+/// The systemd unit types that have no processes.
 const WITHOUT_PROCESSES: [&str; 9] =
     ["automount", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
-/// The name of the service that a type stands for, if it is a service of systemd.
+/// The unit name for a resource type, if the type is a systemd service.
 #[must_use]
 pub fn service_unit(kind: &TypeName) -> Option<String> {
     let unit = kind.as_str().strip_prefix("systemd:")?;
@@ -76,7 +76,8 @@ pub fn service_unit(kind: &TypeName) -> Option<String> {
     }
 }
 
-/// Why the gate does not cover a service of systemd on its node: it is not in its slice, as far as the node has reported.
+/// Why the gate does not cover a systemd service on its node: the service is socket-activated, or the node has not
+/// reported it as being in its slice.
 #[must_use]
 pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Option<GateGap> {
     let path = || format!("{group}/{}", spec.name);
@@ -88,8 +89,8 @@ pub fn unit_gap(means: &NodeMeans, group: &GroupName, spec: &ResourceSpec) -> Op
     }
 }
 
-/// Whether a gate is put in front of a resource. In front of processes it always is, whether other nodes rely on it or
-/// not: a change of the file or of the node's storage then changes nothing on the node.
+/// Whether a resource gets a gate. Exclusive processes are always gated, whether or not other nodes rely on the gate,
+/// so that a change of the configuration or of the node's storage requires no change on the node.
 #[must_use]
 pub fn is_gated(spec: &ResourceSpec) -> bool {
     match spec.exclusive {
@@ -99,50 +100,50 @@ pub fn is_gated(spec: &ResourceSpec) -> bool {
     }
 }
 
-/// The demand that a resource makes on its protection.
+/// The protection that a resource requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Demand {
     /// The resource.
     pub resource: ResourceName,
-    /// What must be exclusive about it.
+    /// The effective `exclusive` setting.
     pub exclusive: Exclusive,
-    /// The target of its gate.
+    /// The target of the resource's gate.
     pub gate: GateOf,
-    /// Why that gate is not enough.
+    /// Why that gate is not sufficient, if it is not.
     pub gap: Option<GateGap>,
-    /// It writes to disks that another node can write to, which no gate prevents.
+    /// Whether the resource writes to disks that another node can write to. No gate prevents that.
     pub writes_to_disks: bool,
 }
 
 impl Demand {
-    /// The demand of a resource on a node. `gap_there` says why the gate of its processes is not enough on that node;
-    /// `exclusive` is the strictest setting that its node may still be running.
+    /// The requirement of a resource on a node. `node_gap` returns why the process gate is not sufficient on that node;
+    /// `exclusive` is the strictest setting with which the node may still be running the resource.
     #[must_use]
     pub fn new(
         spec: &ResourceSpec,
         exclusive: Exclusive,
-        gap_there: impl Fn(&ResourceSpec) -> Option<GateGap>,
+        node_gap: impl Fn(&ResourceSpec) -> Option<GateGap>,
     ) -> Self {
         let (resource, gate) = (spec.name.clone(), gate_of(&spec.kind));
         let mut demand =
             Self { resource, exclusive, gate, gap: None, writes_to_disks: spec.storage_access().is_some() };
         match (exclusive, gate) {
             (Exclusive::Gate, GateOf::Unit) => {
-                demand.gap = gap_there(spec).filter(|gap| matches!(gap, GateGap::Unit | GateGap::Socket));
+                demand.gap = node_gap(spec).filter(|gap| matches!(gap, GateGap::Unit | GateGap::Socket));
                 demand.gate = if demand.gap.is_some() { GateOf::Nothing } else { gate };
             }
             (Exclusive::Process, GateOf::Processes | GateOf::Unit) => {
-                demand.gap = gate_gap(spec).or_else(|| gap_there(spec));
+                demand.gap = gate_gap(spec).or_else(|| node_gap(spec));
                 demand.exclusive = if demand.gap.is_some() { exclusive } else { Exclusive::Gate };
                 demand.writes_to_disks |=
-                    spec.is_database() && matches!(gap_there(spec), Some(GateGap::Storage(_)));
+                    spec.is_database() && matches!(node_gap(spec), Some(GateGap::Storage(_)));
             }
             _ => {}
         }
         demand
     }
 
-    /// The demand of a resource of which only the need is known.
+    /// The requirement of a resource for which only the recorded need is known, not the configuration.
     fn of_unknown(need: &NeedRecord) -> Self {
         let NeedRecord { resource, exclusive } = need.clone();
         Self { resource, exclusive, gate: GateOf::Nothing, gap: None, writes_to_disks: false }
@@ -154,7 +155,7 @@ impl Demand {
     }
 }
 
-/// Whether the protection of a copy still covers an earlier configuration of its group.
+/// Whether the protection recorded for an instance still covers an earlier configuration of its group.
 #[must_use]
 pub fn awaits_confirmation(spec: &GroupSpec, record: &GroupRecord, owner: NodeId, copy: &CopyRecord) -> bool {
     copy.needs.iter().any(|need| !is_configured(spec, need))
@@ -162,11 +163,11 @@ pub fn awaits_confirmation(spec: &GroupSpec, record: &GroupRecord, owner: NodeId
 }
 
 fn is_configured(spec: &GroupSpec, need: &NeedRecord) -> bool {
-    spec.resources.iter().any(|one| one.name == need.resource && one.exclusive == need.exclusive)
+    spec.resources.iter().any(|resource| resource.name == need.resource && resource.exclusive == need.exclusive)
 }
 
-/// How long a successor of this copy waits, and the sum that says so. `spec_of` finds the resources that may run under
-/// it. The result has one resource for each of the copy's needs, in the same order.
+/// The takeover wait for an instance, with the terms that add up to it. `spec_of` looks up the resources that may run
+/// in the instance. The result has one resource for each of the instance's needs, in the same order.
 #[must_use]
 pub fn bound<'s>(
     settings: &Settings,
@@ -176,11 +177,11 @@ pub fn bound<'s>(
     copy: &CopyRecord,
     spec_of: impl Fn(&ResourceName) -> Option<&'s ResourceSpec>,
 ) -> Bound {
-    let nothing = NodeMeans::default();
+    let empty = NodeMeans::default();
     let member = state.nodes.get(&owner).map(|member| &member.means);
-    let means = member.or_else(|| state.evicted.get(&owner).map(|gone| &gone.means)).unwrap_or(&nothing);
+    let means = member.or_else(|| state.evicted.get(&owner).map(|node| &node.means)).unwrap_or(&empty);
     let shared_storage = LazyCell::new(|| state.shared_storage(owner).map(GateGap::Storage));
-    // A copy that is only thought of has no generation, and its units are where they belong.
+    // A hypothetical instance has generation 0, and its units are assumed to be in their slices.
     let record = state.groups.get(group).filter(|_| copy.generation.0 > 0);
     let gap = |spec: &ResourceSpec| {
         let unit =
@@ -190,14 +191,14 @@ pub fn bound<'s>(
     let configured = record.and_then(|_| state.spec.group(group));
     let former = record.iter().flat_map(|record| &record.former);
     let former: Vec<&ResourceSpec> =
-        former.filter(|it| !it.stopped_on.contains(&owner)).map(|it| &it.spec).collect();
+        former.filter(|old| !old.stopped_on.contains(&owner)).map(|old| &old.spec).collect();
     let wait = |demand: &Demand| Bound::new(settings, of_node(settings, means), &[demand.need(means)]).wait();
     let demands = copy.needs.iter().map(|need| {
         let spec = spec_of(&need.resource);
         let mut demand =
-            spec.map_or_else(|| Demand::of_unknown(need), |it| Demand::new(it, need.exclusive, gap));
+            spec.map_or_else(|| Demand::of_unknown(need), |spec| Demand::new(spec, need.exclusive, gap));
         let mut is_outdated = configured.is_some_and(|spec| !is_configured(spec, need));
-        // Until it is restarted, a resource may be of an earlier type, which the gate of the current one does not cover.
+        // Until it is restarted, a resource may be of an earlier type, which the current type's gate does not cover.
         for former in former.iter().filter(|former| former.name == need.resource) {
             let earlier = Demand::new(former, former.exclusive, gap);
             if wait(&earlier) > wait(&demand) {
@@ -218,7 +219,7 @@ pub fn bound<'s>(
     }
 }
 
-/// The action that gives a running copy the protection that a newly started one would have.
+/// The action that gives a running instance the protection that a newly started one would have.
 fn remedy_for_copy(
     state: &ClusterState,
     means: &NodeMeans,
@@ -234,7 +235,7 @@ fn remedy_for_copy(
     }
 }
 
-/// The bound of a group with these demands on a node with these means.
+/// The bound for a group with these requirements on a node with these fencing capabilities.
 pub(crate) fn bound_on(
     settings: &Settings,
     means: &NodeMeans,
@@ -242,14 +243,14 @@ pub(crate) fn bound_on(
 ) -> Bound {
     let demands: Vec<Demand> = demands.collect();
     let needs: Vec<Need> = demands.iter().map(|demand| demand.need(means)).collect();
-    // The other resources of the group use those disks.
+    // One resource that writes to disks affects the whole group, because the other resources use those disks.
     let has_disks =
         demands.iter().any(|demand| demand.writes_to_disks && demand.exclusive != Exclusive::None);
     let mut bound = Bound::new(settings, of_node(settings, means), &needs);
     for (resource, Demand { gate, gap, .. }) in bound.resources.iter_mut().zip(demands) {
         let could_be_gated =
             !has_disks && !matches!(gap, Some(GateGap::Unit | GateGap::Socket | GateGap::Outdated));
-        // Some things cannot be gated on any node, others not on this one.
+        // Keep only applicable remedies: some resources cannot be gated on any node, others not on this one.
         resource.shorter.retain(|remedy| match remedy {
             Remedy::DeclareGate => could_be_gated && guard(means, gate) != Guard::None,
             Remedy::Gate => gate != GateOf::Nothing && !has_disks,
@@ -274,7 +275,7 @@ fn guard(means: &NodeMeans, gate: GateOf) -> Guard {
     }
 }
 
-/// Whether nothing but a watchdog ends what such a resource does on a node that has stalled.
+/// Whether only a watchdog can stop the effects of such a resource on a stalled node.
 #[must_use]
 pub fn needs_watchdog(means: &NodeMeans, exclusive: Exclusive, gate: GateOf) -> bool {
     match exclusive {
@@ -284,20 +285,20 @@ pub fn needs_watchdog(means: &NodeMeans, exclusive: Exclusive, gate: GateOf) -> 
     }
 }
 
-/// What the node has for all that it runs.
+/// The node's fencing capabilities that apply to all of its resources.
 fn of_node(settings: &Settings, means: &NodeMeans) -> Means {
     let watchdog: Option<Watchdog> = means.watchdog.and_then(|record| {
         let (timeout, granularity) =
             (Duration::from_millis(record.timeout_ms), Duration::from_millis(record.granularity_ms));
-        // One that its settings refuse protects nobody.
+        // A watchdog that the lease settings reject provides no protection.
         settings.watchdog(timeout, granularity).ok()
     });
-    // Without the administrator's word on pauses, a guest's gate counts against those that are no longer than
-    // what is in flight: the node says that it is a guest, and everybody is told what that means (event 20910).
+    // Without `assume_pause_below`, a guest's gate is trusted, although it covers only hypervisor pauses up to the
+    // in-flight allowance. The node reports that it is a guest, and event 20910 explains the risk.
     Means { watchdog, guest: means.guest && settings.assumes_pauses() }
 }
 
-/// The wait in milliseconds, rounded up; none: no node takes over by itself.
+/// The wait in milliseconds, rounded up; `None` if there is no automatic takeover.
 #[must_use]
 pub fn wait_ms(wait: Wait) -> Option<u64> {
     match wait {

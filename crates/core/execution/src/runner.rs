@@ -1,33 +1,30 @@
-//! The node's half: compares the groups that run here with those that may, and starts or stops them
-//! accordingly.
+//! The node's side of execution: starts and stops the groups on this node.
 //!
-//! It does what the leader orders, and nothing else, but for one thing: what may not run here any more, it
-//! stops without being asked. The rules:
+//! The runner executes the leader's orders. In addition, it stops any group that may no longer run here, without
+//! waiting for an order. It maintains these invariants:
 //!
-//! * A group is *opened* before anything of it starts: the lease lets it, its monitors know the deadline, and
-//!   its gate is open until then. It is *closed* last of all, once nothing of it runs, and only then is its
-//!   ownership released.
-//! * When the lease has ended, or the ownership is gone, the whole group is stopped here, whatever the plan
-//!   was. The kernel's gate and the monitors do so by themselves at the same moment; this half finds out how
-//!   far they came, finishes it, and says so.
-//! * What is released is not opened again in that ownership: the database may hold the release already, and
-//!   somebody else the group, before this node knows. Nor is anything started in an ownership that a life
-//!   before this one may have released: where nothing of it runs any more, it is given back.
-//! * Orders name the ownership that they are about. One of an older leader, or for an ownership that this
-//!   node does not have, is refused.
-//! * A resource does one thing at a time. Who is to stop while it starts is cut short.
-//! * What cannot be stopped is tried to be ended at any price, and where that fails too, it stays, marked,
-//!   and is tried again: nobody starts it elsewhere meanwhile.
+//! * A group is *opened* before any of its resources starts: the lease permits it, the resource monitors know the
+//!   deadline, and the gates are open until that deadline. The group is *closed* once all of its resources have
+//!   stopped, and only then is its ownership released.
+//! * When the lease expires or the ownership is revoked, the whole group is stopped, regardless of the plan. The kernel
+//!   gate and the monitors enforce the deadline independently; the runner completes the stop and reports it.
+//! * A released generation is never opened again: the database may already contain the release, and another node may
+//!   own the group, before this node learns of it. Nor is a group started in a generation that a previous incarnation
+//!   of the daemon may have released. If none of its resources is still running, that ownership is released.
+//! * Every order names a generation. An order for a generation that this node does not own, such as a stale order from
+//!   an earlier leader, is refused. The exception is a stop or a probe of a group that this node does not own at all.
+//! * A resource has at most one call in progress. A stop cancels a start.
+//! * A resource that fails to stop is terminated by force. If that also fails, the resource is marked `StopFailed` and
+//!   the termination is retried. No other node starts it in the meantime.
 //!
-//! The caller gives it the time, what happened, and the database; and carries out the [`Effect`]s in their
-//! order.
+//! The caller supplies the time, the events and the database, and executes the resulting [`Effect`]s in order.
 //!
 //! * `local`: one group on this node. `opening`: opening and closing it under the lease.
 //! * `calls`: calls to monitors and their results. `obstacles`: external causes that keep a resource from running here.
 //! * `reconfiguration`: changes of the configuration. `newcomers`: resources that are new in a running group.
-//! * `notes`: the parameters with which resources were started.
-//! * `records`: this node's copies in the database. `maintenance`: groups that outlast a daemon restart.
-//! * `feeding`: the deadline of the watchdog.
+//! * `notes`: start notes, which record the parameters with which resources were started.
+//! * `records`: this node's instances in the database. `maintenance`: groups that survive a daemon restart.
+//! * `watchdog`: the deadline until which the watchdog may be fed.
 
 mod calls;
 mod feeding;
@@ -60,83 +57,83 @@ use std::time::Duration;
 /// The readings of a node's clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Clock {
-    /// Since boot, for everything that counts.
+    /// The time since boot. All deadlines and timeouts use it.
     pub boot: Moment,
-    /// For people.
+    /// The wall-clock time, for timestamps.
     pub wall: Timestamp,
 }
 
 /// The target of a gate.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
-    /// A clustered address.
+    /// A virtual IP address.
     Address(IpAddr),
     /// The processes of a resource.
     Processes(ResourceId),
-    /// The systemd unit of a resource, in a slice of its own.
+    /// The systemd unit of a resource, in a dedicated slice.
     Unit(ResourceId),
 }
 
-/// An action for the caller to carry out.
+/// An action for the caller to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// The monitors may be asked for this resource from now on; of a known one: with these parameters.
+    /// Register a resource with the monitors, or update the parameters of a registered one.
     Open(Instance),
-    /// Nobody asks for it any more.
+    /// Unregister a resource. No further calls are made for it.
     Forget(ResourceId),
-    /// It may run like this from now on. Written down where a restart of the machine forgets it, before anything that
-    /// follows; the next life of the daemon gets it by [`Runner::started_before`].
+    /// Save a start note: the resource may run with this configuration from now on. Write it before executing any later
+    /// effect, to storage that a reboot clears. The next incarnation loads it with [`Runner::load_start_notes`].
     NoteStart(ResourceId, ResourceSpec),
-    /// It surely does not run any more: the note goes.
+    /// Delete the start note, because the resource is confirmed stopped.
     NoteEnd(ResourceId),
-    /// It was found running by its address, although this node does not own it: somebody gave the address to this node.
+    /// Report that a resource's address was assigned to this node externally, although it does not own the group.
     StrayAddress(ResourceId, IpAddr),
-    /// It is looked after, or no more.
+    /// Enable (`true`) or disable health checks for a resource.
     Watch(ResourceId, bool),
-    /// Ask its monitor. Answered by [`Runner::outcome`].
+    /// Call the resource's monitor, and pass the result to [`Runner::on_call_finished`].
     Call {
-        /// By which the answer is recognised.
+        /// The id that matches the result to the call.
         call: u64,
         /// The resource to call.
         id: ResourceId,
-        /// The verb to call it with.
+        /// The operation to perform.
         verb: Verb,
-        /// How long it may take.
+        /// The timeout of the call.
         within: Duration,
-        /// What the verb has to know besides.
+        /// Additional arguments for the operation.
         arguments: BTreeMap<String, String>,
     },
-    /// The answer to that call is not wanted any more: it is to be cut short.
+    /// Cancel this call. Its result is no longer needed.
     Cancel(u64),
-    /// Tell the monitors the deadline, end the sessions that the addresses had, and open the gates until
-    /// then. Answered by [`Runner::gate_opened`].
+    /// Send the deadline to the monitors, terminate the existing connections of the addresses, and open the gates until
+    /// the deadline. Pass the result to [`Runner::on_gate_opened`].
     OpenGate {
-        /// For whom.
+        /// The group and the generation of its ownership.
         pair: Pair,
         /// The gates to write.
         targets: Vec<Target>,
         /// Deadline, on CLOCK_BOOTTIME.
         until: Moment,
-        /// It was found running in this ownership: a daemon before this one had opened it. Sessions are ended
-        /// only where the gate has been closed since.
+        /// The group was found running, so a previous incarnation had opened it in this generation. Connections are
+        /// terminated only if the gate has closed since then.
         found: bool,
-        /// What monitors stop first if the deadline passes: all of a list at once.
+        /// The order in which the monitors stop the resources at the deadline. Each inner list is stopped in parallel.
         stops: Vec<Vec<ResourceName>>,
     },
-    /// Gates and monitors get a later deadline.
+    /// Extend the deadline of the gates and monitors.
     Renew {
         /// The group.
         group: GroupName,
-        /// Its gates.
+        /// The group's gates.
         targets: Vec<Target>,
-        /// Addresses that are up, and that nobody is taking away: the kernel may be told to keep them until
-        /// then. One that is on its way out must not be: to keep it would bring it back (the kernel adds an
-        /// address that it is told to change and does not have), on a node that has just given it up.
+        /// The addresses that are up and are not being removed. Their kernel lifetime may be extended to the deadline.
+        /// An address that is being removed must not be listed: the kernel adds a missing address when asked to update
+        /// it, which would restore the address on a node that has just given it up.
         up: Vec<IpAddr>,
         /// Deadline, on CLOCK_BOOTTIME.
         until: Moment,
     },
-    /// The resources of an open group have changed: the monitors get a new order in which to stop them at the deadline.
+    /// The resources of an open group have changed. Send the monitors the new order for stopping them at the deadline.
     StopOrder {
         /// The group.
         group: GroupName,
@@ -151,18 +148,18 @@ pub enum Effect {
     Propose(Command),
     /// Raise an event.
     Notify(Notice),
-    /// The gates are closed, and stay.
+    /// Close these gates, but leave them installed.
     CloseGate(Vec<Target>),
-    /// Nothing of the group is here: its gates go, and the monitors' deadline does.
+    /// The group is closed on this node. Remove its gates and the monitors' deadline.
     Closed {
         /// The group.
         group: GroupName,
-        /// Its gates.
+        /// The group's gates.
         targets: Vec<Target>,
     },
-    /// Write down that this node has the group no more in that ownership.
+    /// Record in the database that this node has released the ownership.
     Release(Pair),
-    /// Write down a failure, then call [`Runner::recorded`].
+    /// Record a failure in the database, then call [`Runner::on_failure_recorded`].
     Record(GroupName, crate::order::FailureSeen),
 }
 
@@ -177,96 +174,97 @@ pub enum Notice {
     StoppedWithoutDaemon(ResourceId),
 }
 
-/// How long a resource may take to come online, if the file does not say: Windows' pending time-out, which
-/// administrators know.
+/// The default start timeout of a resource. It matches the pending timeout of Windows failover clusters, which
+/// administrators are familiar with.
 pub const ONLINE_WITHIN: Duration = Duration::from_secs(180);
 
-/// And to go offline. Shorter, because all others wait for it: after it, it is ended at any price.
+/// The default stop timeout, after which a resource is terminated by force. It is shorter than the start timeout,
+/// because every other step waits for the stop.
 pub const OFFLINE_WITHIN: Duration = Duration::from_secs(60);
 
-/// Ending something at any price is a signal, and some looks at whether it worked.
+/// The timeout of a forced termination, which sends a signal and then checks that it took effect.
 const TERMINATE_WITHIN: Duration = Duration::from_secs(20);
 
-/// What could not be stopped is ended again so often.
+/// The delay before a failed termination is retried.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// A release is written down within milliseconds where there is a majority; one that is not in the database
-/// after so long is asked for again.
+/// A release that is not in the database after this time is proposed again. With a majority, it is committed within
+/// milliseconds.
 const WRITTEN: Duration = Duration::from_secs(2);
 
-/// A node's half.
+/// The state machine that runs the groups of one node.
 #[derive(Debug)]
 pub struct Runner {
     me: NodeId,
     incarnation: Incarnation,
-    /// No grant of a life before this one lasts longer than that.
+    /// The latest time at which a lease granted to a previous incarnation can expire.
     latest_of_before: Moment,
     holder: Holder,
     held: BTreeMap<GroupName, Generation>,
-    /// The latest ownership of each group that was released here, or may have been before this life.
+    /// The latest generation of each group that was released here, or that a previous incarnation may have released.
     spent: BTreeMap<GroupName, Generation>,
-    /// What earlier lives of this daemon started and did not stop, as far as it is not taken up yet.
+    /// The start notes of previous incarnations that have not been matched to a resource yet.
     notes: BTreeMap<ResourceId, ResourceSpec>,
-    /// When each of them was released again last.
+    /// When the release of each group was last retried.
     released: BTreeMap<GroupName, Moment>,
-    /// What a life before this one may have had, until it is found running or given back; nothing: it is not
-    /// known yet, since there was no lease.
+    /// The ownerships that a previous incarnation may have held, until each is found running or released. `None` until
+    /// this incarnation receives its first lease.
     inherited: Option<BTreeMap<GroupName, Generation>>,
     following: BTreeSet<GroupName>,
     records: records::Records,
-    /// Nothing of a life before this one is left that its watchdog has to be thought of for.
+    /// Whether the watchdog no longer has to cover anything that a previous incarnation left running.
     settled: bool,
     revision: Revision,
-    /// The file as it was taken up last.
+    /// The cluster configuration that was applied last.
     spec: Arc<ClusterSpec>,
     groups: BTreeMap<GroupName, Local>,
     calls: BTreeMap<u64, (ResourceId, Verb)>,
     last_call: u64,
     number: u64,
     leaving: bool,
-    /// What the database says of this node's gates and watchdog is so.
+    /// Whether this node has the gates and the watchdog that the database records for it.
     keeps_its_word: bool,
-    /// Programs here can write to no storage that other machines have too.
+    /// Whether processes on this node cannot write to any storage that is shared with other machines.
     has_own_storage: bool,
     effects: Vec<Effect>,
 }
 
-/// An order is not followed.
+/// The reason why an order is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// Of an older or a newer ownership than this node has.
-    #[error("{group} in generation {ordered} is not this node's; it has it in {}", in_words(*.held))]
+    /// The order is for a generation that this node does not own.
+    #[error("the order for group {group} is for generation {ordered}, but this node owns {}", in_words(*.held))]
     OtherOwnership {
         /// The group that the order is about.
         group: GroupName,
-        /// The order's.
+        /// The generation in the order.
         ordered: Generation,
-        /// What this node has.
+        /// The generation that this node owns, if any.
         held: Option<Generation>,
     },
-    /// There is none of that name.
-    #[error("{0} is not known here")]
+    /// The group, resource or action is unknown.
+    #[error("{0} is not known on this node")]
     Unknown(String),
-    /// Something else has to happen first.
+    /// The current state does not permit the action.
     #[error("{0}")]
     NotNow(String),
-    /// The lease says no.
+    /// The lease does not permit opening the group.
     #[error(transparent)]
     Lease(#[from] lease::Refusal),
 }
 
 fn in_words(generation: Option<Generation>) -> String {
-    generation.map_or_else(|| "none".to_owned(), |generation| format!("generation {generation}"))
+    generation.map_or_else(|| "no generation".to_owned(), |generation| format!("generation {generation}"))
 }
 
 impl Runner {
-    /// A life of a daemon begins, at `born`.
+    /// Creates the runner for a daemon incarnation that started at `started_at`.
     #[must_use]
-    pub fn new(me: NodeId, incarnation: Incarnation, settings: Settings, born: Moment) -> Self {
+    pub fn new(me: NodeId, incarnation: Incarnation, settings: Settings, started_at: Moment) -> Self {
         Self {
             me,
             incarnation,
-            latest_of_before: born.plus(settings.lease()),
+            latest_of_before: started_at.plus(settings.lease()),
             holder: Holder::new(me, incarnation, settings),
             held: BTreeMap::new(),
             spent: BTreeMap::new(),
@@ -289,25 +287,25 @@ impl Runner {
         }
     }
 
-    /// Forgets the previous membership of a node that was evicted and has joined a cluster as `me`. Nothing may be open.
-    /// Reports and calls keep counting, so that a late response is not taken for a new one.
+    /// Resets the state of a node that was evicted and has joined a cluster as `me`. No group may be open.
+    /// Report numbers and call ids keep counting, so that a late response is not mistaken for a new one.
     pub fn rejoin(&mut self, me: NodeId, settings: Settings, now: Moment) {
         let (number, last_call) = (self.number + 1, self.last_call);
         *self = Self { number, last_call, ..Self::new(me, self.incarnation, settings, now) };
     }
 
-    /// Other timers are in force.
+    /// Replaces the lease settings after the timers have changed.
     pub fn set_settings(&mut self, settings: Settings) {
         self.holder.set_settings(settings);
     }
 
-    /// What has to be done, in this order; asked for after each call of anything here.
+    /// Takes the pending effects. Call it after every other method, and execute the effects in order.
     pub fn effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// The database here is at `revision`: this is the file, and these ownerships are this node's, of which
-    /// some follow at once on another one of the same group.
+    /// Applies the database at `revision`; an older revision is ignored. `held` lists this node's ownerships, and
+    /// `following` those of them that directly follow an earlier ownership of the same group.
     pub fn applied(
         &mut self,
         clock: Clock,
@@ -320,7 +318,7 @@ impl Runner {
             return;
         }
         self.revision = revision;
-        // Most changes are of ownerships, and a file may have a thousand groups.
+        // Most revisions change only ownerships, and a configuration may have a thousand groups.
         if !Arc::ptr_eq(&self.spec, spec) {
             self.follow_file(spec);
         }
@@ -338,7 +336,7 @@ impl Runner {
         self.revision
     }
 
-    /// A heartbeat is due: what has ended is stopped, and the lease is asked for.
+    /// Runs the periodic work of a heartbeat, including stopping expired groups, and returns the lease request.
     pub fn beat(&mut self, clock: Clock) -> LeaseRequest {
         self.go_on(clock);
         self.expire(clock);
@@ -350,7 +348,7 @@ impl Runner {
         self.holder.ask(clock.boot)
     }
 
-    /// A grant has come.
+    /// Processes a lease grant from the leader.
     pub fn granted(&mut self, clock: Clock, grant: &LeaseGrant) -> Granted {
         let granted = self.holder.granted(clock.boot, grant);
         self.expire(clock);
@@ -358,50 +356,50 @@ impl Runner {
         granted
     }
 
-    /// Whether this node owns no group, and so needs no lease at the moment.
+    /// Whether this node owns no group, and so currently needs no lease.
     #[must_use]
     pub fn owns_nothing(&self) -> bool {
         self.held.is_empty()
     }
 
-    /// How much is left of the lease.
+    /// The time until the lease expires.
     #[must_use]
     pub fn remaining(&self, clock: Clock) -> Duration {
         self.holder.remaining(clock.boot)
     }
 
-    /// Does what the leader wants, as far as it may.
+    /// Executes an order from the leader. Returns the number of the first report that shows its effect.
     ///
     /// # Errors
-    /// [`Refused`]; nothing was done.
+    /// Fails if the ownership, the lease or the current state does not permit the order.
     pub fn order(&mut self, clock: Clock, order: &Order) -> Result<u64, Refused> {
         let held = self.held.get(&order.group).copied();
-        let stops = matches!(order.action, Action::Stop | Action::Probe);
-        // What nobody owns here may be stopped; what was started in another ownership may not.
-        if held != Some(order.generation) && !(stops && held.is_none()) {
+        let needs_no_ownership = matches!(order.action, Action::Stop | Action::Probe);
+        // A group that this node does not own may be stopped or probed. One that it owns in another generation may not.
+        if held != Some(order.generation) && !(needs_no_ownership && held.is_none()) {
             let (group, ordered) = (order.group.clone(), order.generation);
             return Err(Refused::OtherOwnership { group, ordered, held });
         }
-        let pair = Pair { group: order.group.clone(), generation: order.generation };
+        let ownership = Pair { group: order.group.clone(), generation: order.generation };
         match (order.action, &order.resource) {
-            (Action::Probe, Some(one)) => self.probe(&order.group, one)?,
-            (Action::Start, Some(one)) => self.start(clock, &pair, one)?,
-            (Action::Stop, Some(one)) => {
-                self.unit(&order.group, one)?.note_stop_reason(&order.reason);
-                self.stop(&order.group, one)?;
+            (Action::Probe, Some(name)) => self.probe(&order.group, name)?,
+            (Action::Start, Some(name)) => self.start(clock, &ownership, name)?,
+            (Action::Stop, Some(name)) => {
+                self.unit(&order.group, name)?.note_stop_reason(&order.reason);
+                self.stop(&order.group, name)?;
             }
-            (Action::Promote, _) => self.turn(&pair, Verb::Promote)?,
-            (Action::Demote, _) => self.turn(&pair, Verb::Demote)?,
-            (Action::Release, _) => self.release(&pair)?,
+            (Action::Promote, _) => self.turn(&ownership, Verb::Promote)?,
+            (Action::Demote, _) => self.turn(&ownership, Verb::Demote)?,
+            (Action::Release, _) => self.release(&ownership)?,
             (action, resource) => {
-                let whom = resource.as_ref().map_or_else(String::new, |one| format!("/{one}"));
-                return Err(Refused::Unknown(format!("`{action}` of {}{whom}", order.group)));
+                let suffix = resource.as_ref().map_or_else(String::new, |name| format!("/{name}"));
+                return Err(Refused::Unknown(format!("action `{action}` for {}{suffix}", order.group)));
             }
         }
         Ok(self.number)
     }
 
-    /// What is the case here, as far as it has changed since a report of this life; zero: all of it.
+    /// The changes since report number `since` of this incarnation. Zero requests a full report.
     #[must_use]
     pub fn report(&self, since: u64) -> Report {
         let changed = self.groups.iter().filter(|(_, local)| local.changed > since);
@@ -411,25 +409,25 @@ impl Runner {
         Report { node, incarnation, number, since, revision, leaving, groups }
     }
 
-    /// Grows with every change of what [`Self::report`] says.
+    /// The current report number. It increases whenever the result of [`Self::report`] changes.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// The daemon is asked to stop; the leader is told so.
+    /// Marks the daemon as shutting down, which the next report tells the leader.
     pub fn leave(&mut self) {
         self.leaving = true;
         self.number += 1;
     }
 
-    /// Whether nothing is open here.
+    /// Whether no group is open on this node.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.groups.values().all(|local| local.opened.is_none())
     }
 
-    /// Everything is stopped here, and closed.
+    /// Stops and closes every open group.
     pub fn close_all(&mut self, clock: Clock) {
         self.close_all_except(clock, &BTreeMap::new());
     }
@@ -451,7 +449,7 @@ impl Runner {
         self.expire(clock);
     }
 
-    /// A failure is in the database.
+    /// Removes a failure from the reports, because the database now contains it.
     pub fn recorded(&mut self, group: &GroupName, failure: &crate::order::FailureSeen) {
         if let Some(local) = self.groups.get_mut(group) {
             local.failures.retain(|other| other != failure);
@@ -459,34 +457,34 @@ impl Runner {
         }
     }
 
-    /// The gates of a group are open, or could not be opened.
-    pub fn gate_opened(&mut self, clock: Clock, pair: &Pair, opened: Result<(), String>) {
-        let Some(local) = self.groups.get_mut(&pair.group) else { return };
+    /// Processes the result of [`Effect::OpenGate`]: starts the waiting resources, or fails them and closes the group.
+    pub fn gate_opened(&mut self, clock: Clock, ownership: &Pair, opened: Result<(), String>) {
+        let Some(local) = self.groups.get_mut(&ownership.group) else { return };
         let Some(open) = &mut local.opened else { return };
-        if open.generation != pair.generation || open.phase != Phase::Opening {
+        if open.generation != ownership.generation || open.phase != Phase::Opening {
             return;
         }
         let waiting = std::mem::take(&mut local.waiting);
         match opened {
             Ok(()) => {
                 open.phase = Phase::Open;
-                for one in waiting {
-                    self.begin(&pair.group, &one);
+                for name in waiting {
+                    self.begin(&ownership.group, &name);
                 }
             }
             Err(why) => {
-                for one in waiting {
-                    self.fail(clock, &pair.group, &one, true, format!("its gate cannot be opened: {why}"));
+                for name in waiting {
+                    self.fail(clock, &ownership.group, &name, true, format!("could not open the gate: {why}"));
                 }
-                if let Some(local) = self.groups.get_mut(&pair.group) {
-                    // Nothing of it was started.
-                    local.opened = Some(Opened { generation: pair.generation, phase: Phase::Closing });
+                if let Some(local) = self.groups.get_mut(&ownership.group) {
+                    // No resource of the group was started.
+                    local.opened = Some(Opened { generation: ownership.generation, phase: Phase::Closing });
                     local.settle_failed_starts();
                 }
-                self.wind_down(&pair.group);
+                self.wind_down(&ownership.group);
             }
         }
-        self.touch(&pair.group);
+        self.touch(&ownership.group);
     }
 
     fn local_group(&mut self, group: &GroupName) -> Result<&mut Local, Refused> {

@@ -1,4 +1,4 @@
-//! How long a successor waits for a copy of a group, as a function of the cluster database.
+//! The takeover wait for an instance of a group, as a function of the cluster database.
 
 use crate::protection;
 use lease::{Bound, Settings, Wait};
@@ -10,10 +10,10 @@ use std::time::Duration;
 
 /// The lease settings for these timers. `pause_ms` is the longest hypervisor pause that the administrator assumes.
 ///
-/// Settings that contradict each other are replaced by those of the default profile.
+/// Inconsistent timers are replaced by those of the default profile.
 ///
 /// # Panics
-/// If the timers of the default profile contradict each other, which a test of `membership` excludes.
+/// If the timers of the default profile are inconsistent, which a test in `membership` rules out.
 #[must_use]
 pub fn settings_of(timers: &Timers, stall_policy: StallPolicy, pause_ms: Option<u64>) -> Settings {
     let settings = |timers: &Timers| {
@@ -23,7 +23,7 @@ pub fn settings_of(timers: &Timers, stall_policy: StallPolicy, pause_ms: Option<
     };
     settings(timers)
         .or_else(|_| settings(&Timers::for_profile(Profile::Default)))
-        .expect("the timers of the profile `default` agree with each other")
+        .expect("the timers of the default profile are consistent")
 }
 
 /// How long a successor waits. During a change of profile, the longer wait of the two profiles applies.
@@ -48,9 +48,9 @@ pub fn bound(
     let spec = state.spec.group(group);
     let former = state.groups.get(group).map_or(&[][..], |record| &record.former);
     let spec_of = |name: &ResourceName| {
-        let resource = spec.and_then(|spec| spec.resources.iter().find(|one| one.name == *name));
+        let resource = spec.and_then(|spec| spec.resources.iter().find(|entry| entry.name == *name));
         // Of a group that was removed from the configuration, only disks and addresses are known.
-        resource.or_else(|| former.iter().map(|one| &one.spec).find(|one| one.name == *name))
+        resource.or_else(|| former.iter().map(|entry| &entry.spec).find(|entry| entry.name == *name))
     };
     protection::bound(&settings, state, owner, group, copy, spec_of)
 }

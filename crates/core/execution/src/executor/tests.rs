@@ -1,4 +1,4 @@
-//! Tests of the leader's half: the steps that it asks for, each once.
+//! Tests of the executor: which requests it dispatches, and that it dispatches each only once.
 
 use super::*;
 use crate::order::{CopyReport, Report, ResourceReport};
@@ -27,9 +27,9 @@ fn member(name: &str) -> NodeRecord {
     }
 }
 
-/// Two members, and a group of which the first has a copy in this stage.
+/// Two members, and a group that n1 owns in the given stage.
 pub(crate) fn state(stage: CopyStage) -> ClusterState {
-    let one = ResourceSpec {
+    let resource = ResourceSpec {
         name: "d".parse().unwrap(),
         kind: "dummy".parse().unwrap(),
         depends_on: Vec::new(),
@@ -45,7 +45,7 @@ pub(crate) fn state(stage: CopyStage) -> ClusterState {
         anti_affinity: Vec::new(),
         failback: Default::default(),
         policy: Default::default(),
-        resources: vec![one],
+        resources: vec![resource],
     };
     let copy = CopyRecord {
         generation: Generation(3),
@@ -68,19 +68,19 @@ pub(crate) fn state(stage: CopyStage) -> ClusterState {
     }
 }
 
-/// What is asked where both nodes are there, and nothing of the group is open anywhere.
+/// The requests dispatched while both nodes are up and the group is not open anywhere.
 fn asked(executor: &mut Executor, now_ms: u64, may_take: bool) -> Vec<Dispatch> {
     asked_after(&Reports::default(), executor, now_ms, may_take)
 }
 
-/// The revision that changed an ownership last.
+/// The revision of the latest change of ownership.
 const REVOKED: Revision = Revision(7);
 
 fn asked_after(reports: &Reports, executor: &mut Executor, now_ms: u64, may_take: bool) -> Vec<Dispatch> {
     let state = ClusterState { owned_as_of: REVOKED, ..state(CopyStage::Revoked) };
     let standing = BTreeMap::from([(NodeId(1), Standing::Up), (NodeId(2), Standing::Up)]);
     let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), Standing::Up));
-    let nothing = CopyView {
+    let stopped = CopyView {
         node: "n1".parse().unwrap(),
         owned: false,
         takeover: planner::Takeover::Now,
@@ -89,7 +89,7 @@ fn asked_after(reports: &Reports, executor: &mut Executor, now_ms: u64, may_take
         promotion: None,
         resources: BTreeMap::new(),
     };
-    let group = GroupView { copies: vec![nothing], ..GroupView::default() };
+    let group = GroupView { copies: vec![stopped], ..GroupView::default() };
     let groups = BTreeMap::from([("web".parse().unwrap(), group)]);
     let view = View { now: Now::at(1_000, 0), nodes: nodes.to_vec(), groups, ..View::default() };
     let plan = planner::plan(&state.spec, &view);
@@ -114,16 +114,16 @@ fn what_a_node_had_is_free_once_it_is_back_and_says_that_it_has_nothing_of_it() 
         asked_after(&reports, &mut Executor::default(), 5_000, false)
     };
     let resource = |state| {
-        let one = ResourceReport { state, text: "it ended".to_owned() };
-        CopyReport { resources: BTreeMap::from([("d".parse().unwrap(), one)]), ..CopyReport::default() }
+        let report = ResourceReport { state, text: "it ended".to_owned() };
+        CopyReport { resources: BTreeMap::from([("d".parse().unwrap(), report)]), ..CopyReport::default() }
     };
     let free = [Dispatch::Free { node: NodeId(1), copies: vec![("web".parse().unwrap(), Generation(3))] }];
     assert_eq!(asked(REVOKED, CopyReport::default()), free);
     assert_eq!(asked(REVOKED, resource(State::Offline)), free);
-    assert_eq!(asked(Revision(6), CopyReport::default()), [], "it may not know that it has lost the group");
-    assert_eq!(asked(REVOKED, resource(State::Unknown)), [], "it has not looked yet");
+    assert_eq!(asked(Revision(6), CopyReport::default()), [], "the revocation may not be applied yet");
+    assert_eq!(asked(REVOKED, resource(State::Unknown)), [], "the resource has not been probed yet");
     let open = CopyReport { open: Some(Generation(3)), ..CopyReport::default() };
-    assert_eq!(asked(REVOKED, open), [], "it closes that by itself");
+    assert_eq!(asked(REVOKED, open), [], "the node closes the group itself");
 }
 
 #[test]
@@ -137,10 +137,10 @@ fn an_ownership_that_waits_for_an_older_one_to_end_is_looked_at_again_without_an
         if_generation: Generation(3),
         failover: false,
     };
-    assert_eq!(asked(&mut executor, 5_001, true), [own], "as soon as it may be, and not only then");
+    assert_eq!(asked(&mut executor, 5_001, true), [own], "dispatched without waiting for the poll interval");
 }
 
-/// Two copies of a group of which one is primary, as their leader knows them.
+/// The leader's state for a clone with two instances and one primary.
 struct Promoting {
     executor: Executor,
     state: ClusterState,
@@ -167,7 +167,7 @@ impl Promoting {
         new
     }
 
-    /// What a node says of its copy: how well it would do, and `primary` or `promoting`.
+    /// Receives a node's report with its promotion score and its role (`primary`, `promoting` or empty).
     fn says(&mut self, node: u64, number: u64, score: &str, role: &str) {
         let copy = crate::order::CopyReport {
             open: Some(Generation(3)),
@@ -188,7 +188,7 @@ impl Promoting {
         });
     }
 
-    /// What is asked now, in a line each.
+    /// The requests dispatched now, each with a one-line summary.
     fn next(&mut self) -> Vec<(Key, String)> {
         let standing = BTreeMap::from([(NodeId(1), Standing::Up), (NodeId(2), Standing::Up)]);
         let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), Standing::Up));
@@ -204,26 +204,26 @@ impl Promoting {
             standing: &standing,
             may_take: &|_, _| true,
         };
-        let said = |dispatch: Dispatch| match dispatch {
+        let summarize = |dispatch: Dispatch| match dispatch {
             Dispatch::SetPrimary { node, primary, .. } => format!("write {node} {primary}"),
             Dispatch::Order { node, order } => format!("{} {node}", order.action),
             other => format!("{other:?}"),
         };
-        self.executor.next(&at, &plan).into_iter().map(|(key, dispatch)| (key, said(dispatch))).collect()
+        self.executor.next(&at, &plan).into_iter().map(|(key, dispatch)| (key, summarize(dispatch))).collect()
     }
 
-    /// The one thing that is asked now.
-    fn asks(&mut self, what: &str) -> Key {
-        let (key, said) = self.next().pop().unwrap_or_else(|| panic!("nothing is asked, not {what}"));
-        assert_eq!(said, what);
+    /// Asserts the summary of the last dispatched request, and returns its key.
+    fn asks(&mut self, expected: &str) -> Key {
+        let (key, summary) = self.next().pop().unwrap_or_else(|| panic!("no request, expected {expected}"));
+        assert_eq!(summary, expected);
         key
     }
 
-    /// The first is chosen, as the database has it, and told to become the primary with its report number 2.
+    /// n1 is designated as primary in the database, and has accepted the promotion order as of its report 2.
     fn ordered() -> Self {
         let mut new = Self::new();
         let key = new.asks("write 1 true");
-        assert_eq!(new.next(), [], "it is not answered yet");
+        assert_eq!(new.next(), [], "the write has no response yet");
         new.state.revision = Revision(7);
         let record = new.state.groups.values_mut().next().unwrap();
         record.copies.get_mut(&NodeId(1)).unwrap().primary = true;
@@ -241,8 +241,8 @@ impl Promoting {
 #[test]
 fn a_promotion_that_was_told_and_is_not_reported_yet_is_neither_repeated_nor_taken_back() {
     let mut world = Promoting::ordered();
-    assert_eq!(world.next(), [], "it is not heard of yet");
-    // The other one rates itself better, and the first not at all any more, before a word comes of the promotion.
+    assert_eq!(world.next(), [], "the promotion is not reported yet");
+    // Before the promotion is reported, n2 reports a higher score and n1 withdraws its score.
     world.says(2, 2, "1000", "");
     assert_eq!(world.next(), []);
     world.reports.forget(NodeId(1));
@@ -260,7 +260,7 @@ fn a_promotion_that_takes_long_is_neither_repeated_nor_taken_back() {
         assert_eq!(world.next(), []);
     }
     world.says(1, 3, "10", "primary");
-    assert_eq!(world.next(), [], "and it stays the primary");
+    assert_eq!(world.next(), [], "n1 remains the primary");
 }
 
 #[test]
@@ -279,11 +279,11 @@ fn one_that_cannot_become_the_primary_any_more_is_given_up_for_another() {
 fn an_answer_that_its_own_result_has_overtaken_is_followed_by_the_next_step() {
     let mut world = Promoting::new();
     let key = world.asks("write 1 true");
-    // The database shows the new primary, a plan is made of that, and only then does the answer come.
+    // The database shows the new primary and the leader replans before the response to the write arrives.
     world.state.revision = Revision(7);
     let record = world.state.groups.values_mut().next().unwrap();
     record.copies.get_mut(&NodeId(1)).unwrap().primary = true;
-    assert_eq!(world.next(), [], "one answer is waited for");
+    assert_eq!(world.next(), [], "the response is outstanding");
     assert_eq!(world.executor.next_moment(), None);
     world.executor.done(&key, Revision(7));
     assert!(
@@ -291,5 +291,5 @@ fn an_answer_that_its_own_result_has_overtaken_is_followed_by_the_next_step() {
         "nothing else would wake the leader"
     );
     world.asks("promote 1");
-    assert_eq!(world.executor.next_moment(), None, "and that once");
+    assert_eq!(world.executor.next_moment(), None, "the leader is woken only once");
 }

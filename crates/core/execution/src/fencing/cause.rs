@@ -15,7 +15,7 @@ const UNFENCED_WAIT_MAX_MS: u64 = 5_000;
 pub enum Cause {
     /// The node is lost.
     Lost {
-        /// Its groups whose takeover would wait long, or for an administrator.
+        /// The node's groups whose takeover would be slow or would need an administrator.
         groups: BTreeSet<GroupName>,
     },
     /// The node is up, and cannot stop a resource even by force.
@@ -37,17 +37,17 @@ impl Cause {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Lost { .. } => f.write_str("it was lost"),
+            Self::Lost { .. } => f.write_str("the node was lost"),
             Self::StopFailed { resources } => {
                 let names: Vec<_> =
                     resources.iter().map(|(group, resource)| format!("{group}/{resource}")).collect();
-                write!(f, "{} could not be stopped there", names.join(", "))
+                write!(f, "{} could not be stopped on the node", names.join(", "))
             }
         }
     }
 }
 
-/// The cause for a node that is lost. `takeover` returns when another node may have one of its groups.
+/// The cause for fencing a lost node. `takeover` returns when another node may take over one of its groups.
 pub fn lost_cause(
     state: &ClusterState,
     node: NodeId,
@@ -64,7 +64,7 @@ pub fn lost_cause(
     (!groups.is_empty()).then_some(Cause::Lost { groups })
 }
 
-/// The cause for a node that is up, from its latest report.
+/// The cause for fencing a node that is up, from its latest report.
 #[must_use]
 pub fn stop_failed_cause(report: &Report) -> Option<Cause> {
     let failed = report.groups.iter().filter_map(|(group, copy)| {
@@ -104,9 +104,9 @@ pub fn has_purpose(
     }
     // Some agents give a replica its promotion score only after the primary is gone.
     let was_primary =
-        |group| state.groups.get(group).and_then(|it| it.copies.get(&node)).is_some_and(|it| it.primary);
+        |group| state.groups.get(group).and_then(|record| record.copies.get(&node)).is_some_and(|record| record.primary);
     let mut affected = plan.report.groups.iter().filter(|report| cause.affects(&report.group));
-    if affected.any(|it| was_primary(&it.group) && it.outcome != Outcome::Frozen && !it.places.is_empty()) {
+    if affected.any(|entry| was_primary(&entry.group) && entry.outcome != Outcome::Frozen && !entry.places.is_empty()) {
         return true;
     }
     // Another group may be waiting for a disk or an address that the lost node still holds.
@@ -175,7 +175,7 @@ mod tests {
         Report { node, incarnation, number: 1, since: 0, revision, leaving: false, groups }
     }
 
-    /// The purpose of fencing n1 if it is lost, and if its stop has failed.
+    /// Whether fencing n1 has a purpose if n1 is lost, and if a stop has failed on n1.
     fn purposes(other: Standing, change: impl Fn(&mut ClusterState)) -> [bool; 2] {
         let mut state = cluster();
         change(&mut state);
@@ -190,7 +190,7 @@ mod tests {
                 nodes: state
                     .nodes
                     .iter()
-                    .map(|(id, it)| NodeView::new(it.name.clone(), standings[id]))
+                    .map(|(id, node)| NodeView::new(node.name.clone(), standings[id]))
                     .collect(),
                 groups: crate::overview::groups(state, &reports, &standings, |_, _, _| never()),
                 ..View::default()

@@ -1,4 +1,4 @@
-//! The fencing state machine: single scenarios, and random ones from seeds.
+//! Tests of the fencing state machine: fixed scenarios, and random ones generated from seeds.
 
 use super::*;
 use std::collections::BTreeSet;
@@ -51,7 +51,7 @@ impl Rig {
         self.fencer.poll(Moment::from_ms(self.now_ms), ME, &self.targets)
     }
 
-    /// Polls until there are effects, for two hours at most. Returns the milliseconds that passed.
+    /// Polls until there are effects, for at most two hours. Returns the elapsed milliseconds and the effects.
     fn wait(&mut self) -> Option<(u64, Vec<Effect>)> {
         let start_ms = self.now_ms;
         while self.now_ms < start_ms + 7_200_000 {
@@ -103,7 +103,7 @@ fn a_fence_without_a_purpose_is_deferred_until_it_has_one() {
     rig.wait();
     assert_eq!(rig.finish(A, Outcome::Failed), [Effect::Deferred(lost())]);
     assert_eq!(rig.wait_ms(), Some(2_000));
-    assert_eq!(rig.finish(A, Outcome::Failed), [], "it is logged once");
+    assert_eq!(rig.finish(A, Outcome::Failed), [], "the deferral is logged once");
     assert_eq!(rig.fencer.obstacles(), [(A, Obstacle::NoPurpose)].into());
     rig.wait();
     assert_eq!(rig.finish(A, Outcome::Succeeded), [fence(1)]);
@@ -189,7 +189,7 @@ struct Ledger {
     running: Option<(Operation, u64)>,
     has_purpose: bool,
     recorded_before_fence: Option<Incarnation>,
-    /// The device that has switched the power off, until it is told to switch it on.
+    /// The device that has powered the node off, until it is asked to restore power.
     off_by: Option<AbsolutePath>,
     confirmations: u32,
 }

@@ -1,4 +1,4 @@
-//! Turns forecasts into alarms: a condition that lasts is raised once, and cleared as soon as it ends.
+//! Turns forecasts into alarms. An alarm is raised once when a condition persists, and cleared as soon as it ends.
 
 use super::{Forecast, GroupForecast, Health, ProtectionState};
 use model::stored::ClusterState;
@@ -8,18 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// A condition must last this long before it is an alarm, so that a takeover or a move raises none. With the probes and the
-/// forecast interval, an alarm follows its cause within 30 s.
+/// How long a condition must persist before it raises an alarm, so that a takeover or a move raises none. Including the
+/// probes and the forecast interval, an alarm follows its cause within 30 s.
 pub const ALARM_DELAY: Duration = Duration::from_secs(12);
 
 /// A condition of a group that needs an administrator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
-    /// It is meant to run, and does not.
+    /// The group should be running but is not.
     Down,
     /// A clone lacks a primary or an instance.
     Degraded,
-    /// It has lost its protection.
+    /// The group has lost its protection.
     Unprotected,
 }
 
@@ -40,7 +40,7 @@ impl Condition {
         }
     }
 
-    /// Whether a worse condition hides this one, so that it is not known to have ended.
+    /// Whether a worse condition masks this one, so that it is not known to have ended.
     fn is_hidden(self, group: &GroupForecast) -> bool {
         match group.health {
             Health::Down(_) => self != Self::Down,
@@ -70,7 +70,7 @@ enum Stage {
 pub struct GroupAlarms(BTreeMap<(GroupName, Condition), Stage>);
 
 impl GroupAlarms {
-    /// Takes in the latest forecast.
+    /// Updates the alarms from the latest forecast, and returns the transitions.
     pub fn update(&mut self, now: Moment, forecast: &Forecast) -> Vec<Transition> {
         let mut transitions = Vec::new();
         self.0.retain(|(name, condition), stage| {
@@ -108,8 +108,8 @@ impl GroupAlarms {
 
 /// The groups that have been protected since the configuration or the membership last changed.
 ///
-/// A node can lose equipment, such as a watchdog, so that the cluster looks as if it had been designed without it. This
-/// record keeps such a group's alarm. The leader sends it to the other voters, so it outlives a change of leader.
+/// A node can lose equipment, such as a watchdog, so that the cluster appears to have been designed without it. This
+/// record keeps the alarm of such a group. The leader sends it to the other voters, so it survives a change of leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProtectionHistory {
@@ -119,7 +119,7 @@ pub struct ProtectionHistory {
 }
 
 impl ProtectionHistory {
-    /// The groups that have been protected under the current design. Forgets them if that has changed.
+    /// The groups that have been protected under the current design. Clears the history if the design has changed.
     pub fn groups(&mut self, state: &ClusterState) -> &BTreeSet<GroupName> {
         let mut hasher = DefaultHasher::new();
         state.declaration.hash(&mut hasher);

@@ -1,4 +1,4 @@
-//! Derives the conditions that a failover would meet from what the leader has observed and the voters have reported.
+//! Derives the failover conditions from the leader's observations and the voters' reports.
 
 use crate::leader::reachability::LinkFault;
 use crate::leader::view::Observations;
@@ -8,19 +8,20 @@ use planner::FailoverConditions;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a voter would lack if it had to lead a failover. Sent between versions.
+/// The problems that a voter would have if it had to lead a failover. Exchanged between nodes of different versions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VoterFindings {
-    /// It could not get the tiebreaker's vote. Of a witness only the leader knows this, because only it sends requests.
+    /// The voter could not get the tiebreaker's vote. For a witness process only the leader knows this, because only
+    /// the leader sends requests to it.
     pub lacks_vote_place: bool,
-    /// Its next write to the database may fail.
+    /// The voter's next write to the database may fail.
     pub is_disk_full: bool,
-    /// The nodes that have fence devices, and that it could not fence.
+    /// The nodes that have fence devices, but that the voter could not fence.
     pub unusable_fences: BTreeSet<NodeId>,
 }
 
-/// The failover conditions, without the takeover waits. `link_faults` lists each broken link with the node that reports it.
+/// The failover conditions, without takeover waits. `link_faults` lists each broken link with the node that reports it.
 #[must_use]
 pub fn failover_conditions(
     state: &ClusterState,

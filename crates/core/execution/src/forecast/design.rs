@@ -1,5 +1,5 @@
 //! The cluster as designed: the same configuration and equipment, with every member up, no failure, no maintenance mode
-//! and no drained node. What it cannot do either is no reason for an alarm.
+//! and no drained node. A limitation that this cluster also has raises no alarm.
 
 use super::losses::node_losses;
 use super::terms::{Owners, add_terms};
@@ -14,7 +14,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Computed on first use: most forecasts find nothing wrong, and never need it.
+/// The fault-free cluster. Evaluated lazily, because most forecasts find no problem and never need it.
 pub(super) struct Design<'a> {
     state: &'a ClusterState,
     live: &'a View,
@@ -41,7 +41,7 @@ impl<'a> Design<'a> {
         self.view().groups.get(group).map_or(0, |known| known.copies.len())
     }
 
-    /// For how many nodes the group would not survive their loss.
+    /// The number of nodes whose loss the group would not survive.
     pub(super) fn fatal_losses(&self, group: &GroupName) -> usize {
         let all = self.fatal_losses.get_or_init(|| {
             let mut baseline = Baseline::new(&self.spec, self.view());

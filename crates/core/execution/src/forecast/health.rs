@@ -1,4 +1,4 @@
-//! Whether a group runs as its configuration demands.
+//! Determines whether a group runs as configured.
 
 use super::design::Design;
 use model::desired::{GroupSpec, When};
@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 /// The state of a group compared with its configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
-    /// It runs as configured.
+    /// The group runs as configured.
     Healthy,
-    /// It is not meant to run now.
+    /// The group is intentionally not running.
     Stopped,
-    /// It is meant to run and does not, for this reason.
+    /// The group should be running but is not, for this reason.
     Down(String),
     /// A clone with roles runs without any primary, for this reason.
     NoPrimary(String),
@@ -56,9 +56,9 @@ pub(super) fn health(
         return match baseline.serving.contains_key(&group.name) {
             _ if is_meant_to_be_stopped(group, view, design) => Health::Stopped,
             _ if state.groups.get(&group.name).is_some_and(|record| !record.restart_grace.is_empty()) => {
-                Health::Down("its state is unknown while the daemon of its node restarts".to_owned())
+                Health::Down("the group's state is unknown while the daemon on its node restarts".to_owned())
             }
-            true => Health::Down(format!("its start has not finished ({reason})")),
+            true => Health::Down(format!("the group has not finished starting ({reason})")),
             false => Health::Down(reason.to_owned()),
         };
     }
@@ -70,24 +70,24 @@ pub(super) fn health(
         (design.instances(&group.name), running.iter().filter(|copy| copy.primary).count());
     let wanted_primaries = instances.min(clones.primaries as usize);
     if primaries == 0 && clones.primaries > 0 {
-        Health::NoPrimary(format!("it has no primary: {reason}"))
+        Health::NoPrimary(format!("no instance is primary ({reason})"))
     } else if running.len() < instances {
         let mut failures = known.into_iter().flat_map(|known| &known.failures);
         let failed = failures.rfind(|failure| running.iter().all(|copy| copy.node != failure.node));
         let cause = failed.map(|failure| format!("; `{}` failed on {}", failure.resource, failure.node));
         Health::Degraded(format!(
-            "{} of {instances} instances run{}",
+            "{} of {instances} instances running{}",
             running.len(),
             cause.unwrap_or_default()
         ))
     } else if primaries < wanted_primaries {
-        Health::Degraded(format!("it has {primaries} of {wanted_primaries} primaries"))
+        Health::Degraded(format!("{primaries} of {wanted_primaries} primaries running"))
     } else {
         Health::Healthy
     }
 }
 
-/// Whether an administrator or a schedule keeps the group offline, directly or through a group that it needs.
+/// Whether an administrator or a schedule keeps the group offline, directly or through a group that it depends on.
 fn is_meant_to_be_stopped(group: &GroupSpec, view: &View, design: &Design<'_>) -> bool {
     let is_offline = |group: &GroupSpec| {
         group.policy.unmanaged || view.groups.get(&group.name).is_some_and(|known| known.wanted_offline)

@@ -9,14 +9,14 @@ use planner::impact::{Baseline, Impact};
 use planner::{Standing, View};
 use std::collections::BTreeMap;
 
-/// What happens to a group if a node is lost. Ordered by importance.
+/// The effect of a node loss on a group. Ordered by importance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LossOutcome {
-    /// It stays down, or without a primary, until an administrator acts or the node returns.
+    /// The group stays down, or without a primary, until an administrator acts or the node returns.
     Down,
-    /// Another node starts it, or becomes its primary.
+    /// Another node starts the group, or becomes its primary.
     Takeover,
-    /// It is stopped, and started again on the same node.
+    /// The group is stopped, and started again on the same node.
     Interrupted,
     /// A clone loses an instance, and its service continues.
     Continues,
@@ -27,17 +27,17 @@ pub enum LossOutcome {
 pub struct NodeLoss {
     /// The node that is lost.
     pub node: NodeName,
-    /// What happens to the group.
+    /// The effect on the group.
     pub outcome: LossOutcome,
-    /// Whether the group is not expected to recover: it stays down, or goes to a node on which it keeps failing.
+    /// Whether the group is not expected to recover: it stays down, or moves to a node on which it keeps failing.
     pub is_fatal: bool,
     /// The node that takes over.
     pub successor: Option<NodeName>,
     /// Milliseconds until the start may begin; `None` if there is no start, or if it waits for a fence device.
     pub after_ms: Option<u64>,
-    /// A clause that says all of this: `if n1 is lost, n2 takes over after 1.4 s`.
+    /// A clause that summarizes the loss, such as `if n1 is lost, n2 takes over after 1.4 s`.
     pub reason: String,
-    /// The command that brings the group back after the loss.
+    /// The command that recovers the group after the loss.
     pub next_command: Option<String>,
     /// The change that would prevent a fatal loss.
     pub remedy: Option<String>,
@@ -84,28 +84,28 @@ struct Scenario<'a> {
 }
 
 impl Scenario<'_> {
-    /// `terms` are those of the group on the lost node, if it is there.
+    /// `terms` are the group's takeover terms on the lost node, if the group is on that node.
     fn loss(&self, group: &GroupSpec, impact: Impact, terms: Option<&TakeoverTerms>) -> NodeLoss {
-        // A group on another node is affected through one that was on the lost node, and may wait for the same fence.
+        // A group on another node is affected through a group on the lost node, and may wait for the same fence.
         let has_gap = self.view.conditions.quorum_gaps_ms.contains_key(self.node);
         let is_fenced = !has_gap && terms.map_or(self.is_fenced, |terms| terms.is_fenced);
         let when = |after_ms: u64| match after_ms {
             _ if is_fenced => format!("once {} is fenced", self.node),
             ms if has_gap => format!("once {} is fenced (estimated: {})", self.node, seconds(ms)),
-            0 => "at once".to_owned(),
+            0 => "immediately".to_owned(),
             ms => format!("after {}", seconds(ms)),
         };
         match impact {
-            Impact::Continues => self.described(LossOutcome::Continues, "it continues on the other nodes"),
+            Impact::Continues => self.described(LossOutcome::Continues, "the other instances keep running"),
             Impact::Interrupted { after_ms } => NodeLoss {
                 after_ms: (!is_fenced).then_some(after_ms),
                 ..self.described(
                     LossOutcome::Interrupted,
-                    &format!("it stops, and restarts {}", when(after_ms)),
+                    &format!("the group stops, and restarts {}", when(after_ms)),
                 )
             },
             Impact::Takeover { to, after_ms, is_retry } => {
-                let doubt = if is_retry { ", but the group has failed there repeatedly" } else { "" };
+                let doubt = if is_retry { ", but the group has failed on that node repeatedly" } else { "" };
                 let text = format!("{to} takes over {}{doubt}", when(after_ms));
                 NodeLoss {
                     is_fatal: is_retry,
@@ -121,29 +121,29 @@ impl Scenario<'_> {
     }
 
     fn down(&self, group: &GroupSpec, planner_reason: &str, terms: Option<&TakeoverTerms>) -> NodeLoss {
-        let down = |why: &str| self.described(LossOutcome::Down, &format!("it stays down: {why}"));
+        let down = |why: &str| self.described(LossOutcome::Down, &format!("the group stays down {why}"));
         let known = self.view.groups.get(&group.name);
         if terms.is_some() && !has_other_owner(self.state, group, self.node) {
-            return down("no other node may run it");
+            return down("because no other node may run it");
         }
         if !self.has_quorum {
             return self.without_quorum();
         }
         if self.state.spec.maintenance || known.is_some_and(|known| known.maintenance) {
             let command = match (self.state.spec.maintenance, self.state.maintenance) {
-                (true, _) => "`maintenance = false` in the configuration".to_owned(),
+                (true, _) => "`maintenance = false` in the cluster configuration".to_owned(),
                 (false, true) => "`steadfast maintenance off`".to_owned(),
                 (false, false) => format!("`steadfast maintenance off {}`", group.name),
             };
-            return NodeLoss { remedy: Some(command), ..down("maintenance mode is on") };
+            return NodeLoss { remedy: Some(command), ..down("because maintenance mode is on") };
         }
         match terms.filter(|terms| terms.next_command.is_some()) {
             Some(terms) => NodeLoss {
                 next_command: terms.next_command.clone(),
                 remedy: terms.remedy.clone(),
-                ..down(&terms.reason)
+                ..down(&format!("because of resource {}", terms.reason))
             },
-            None => down(planner_reason),
+            None => down(&format!("({planner_reason})")),
         }
     }
 
@@ -167,7 +167,10 @@ impl Scenario<'_> {
                 .fences_vote
                 .then(|| format!("steadfast node confirm-down {}", self.node)),
             remedy: needs_witness.then(|| "a witness (`steadfast token create --witness`)".to_owned()),
-            ..self.described(LossOutcome::Down, &format!("it stays down: the cluster loses quorum{cause}"))
+            ..self.described(
+                LossOutcome::Down,
+                &format!("the group stays down because the cluster loses quorum{cause}"),
+            )
         }
     }
 

@@ -9,7 +9,7 @@ use model::{Generation, GroupName, NodeId, NodeName, Timestamp};
 use planner::{FailoverConditions, View};
 use std::collections::BTreeMap;
 
-/// The bound that the leader would wait for: during a change of profile, that of the longer one.
+/// The bound that the leader would wait for. During a change of profile, the longer profile applies.
 fn bound_of(state: &ClusterState, group: &GroupName, owner: NodeId, copy: &CopyRecord) -> Bound {
     takeover_wait::bound(state, state.longest_profile.unwrap_or(state.spec.profile), group, owner, copy)
 }
@@ -20,7 +20,7 @@ pub(super) type Terms = BTreeMap<GroupName, BTreeMap<NodeName, TakeoverTerms>>;
 /// The terms on which a group is taken over from one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TakeoverTerms {
-    /// That node.
+    /// The node from which the group is taken over.
     pub node: NodeName,
     /// The wait without a fence.
     pub wait: Wait,
@@ -28,9 +28,9 @@ pub struct TakeoverTerms {
     pub is_fenced: bool,
     /// The resource that requires this wait, and why.
     pub reason: String,
-    /// The change that shortens the wait most.
+    /// The change that shortens the wait the most.
     pub remedy: Option<String>,
-    /// The command that frees the group, if it needs one.
+    /// The command that releases the group, if the takeover needs one.
     pub next_command: Option<String>,
 }
 
@@ -40,7 +40,7 @@ impl TakeoverTerms {
         let (is_endless, has_fence) = (matches!(wait, Wait::Never(_)), !state.spec.fence(node).is_empty());
         let is_fenced = is_endless && has_fence && !conditions.unusable_fences.contains(node);
         let mut reason = match (decisive, wait) {
-            (None, _) => "it tolerates a duplicate".to_owned(),
+            (None, _) => "the group tolerates running on two nodes at once".to_owned(),
             (Some(bound), Wait::For(_)) => format!("{}: {}", bound.resource, bound.protection),
             (Some(bound), Wait::Never(lack)) => match &bound.gate_gap {
                 Some(gap) => format!("{}: {gap}, and {lack}", bound.resource),
@@ -48,7 +48,7 @@ impl TakeoverTerms {
             },
         };
         if is_endless && has_fence && !is_fenced {
-            reason += &format!("; no fence device of {node} works");
+            reason += &format!("; {node} has no working fence device");
         }
         Self {
             node: node.clone(),
@@ -60,7 +60,7 @@ impl TakeoverTerms {
         }
     }
 
-    /// The terms for a database whose data only this node has.
+    /// The terms for a database whose data is stored only on this node.
     fn of_local_data(group: &GroupSpec, database: &ResourceSpec, node: &NodeName) -> Self {
         Self {
             node: node.clone(),
@@ -135,7 +135,7 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
     all
 }
 
-/// The ownership that a node would get. Generation 0 marks it as hypothetical.
+/// The ownership that a node would receive. Generation 0 marks it as hypothetical.
 fn future_ownership(group: &GroupSpec) -> CopyRecord {
     let need = |resource: &ResourceSpec| NeedRecord {
         resource: resource.name.clone(),

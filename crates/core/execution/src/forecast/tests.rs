@@ -1,4 +1,4 @@
-//! Forecasts for small clusters, each after one fault.
+//! Tests of forecasts for small clusters, each with one fault.
 
 mod alarms;
 
@@ -41,7 +41,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Nodes `n1`, `n2`, … that all vote. Each group runs on `n1`; a clone runs everywhere, with `n1` as its primary.
+    /// Nodes `n1`, `n2`, …, all voters. Each group runs on `n1`; a clone runs everywhere, with `n1` as its primary.
     fn new(nodes: u64, groups: &[Value]) -> Self {
         let spec = serde_json::from_value(json!({"groups": groups})).unwrap();
         let mut state = ClusterState { spec: Arc::new(spec), ..ClusterState::default() };
@@ -113,7 +113,7 @@ fn member(name: &str) -> NodeRecord {
 fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, CopyView) {
     let primary = group.has_primaries() && node == 1;
     let needs =
-        group.resources.iter().map(|it| NeedRecord { resource: it.name.clone(), exclusive: it.exclusive });
+        group.resources.iter().map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive });
     let (generation, stage, since) = (Generation(node), CopyStage::Held, Timestamp::default());
     let record = CopyRecord { generation, stage, primary, needs: needs.collect(), since, follows: false };
     let copy = CopyView {
@@ -123,7 +123,7 @@ fn instance(group: &GroupSpec, node: u64) -> (CopyRecord, CopyView) {
         primary,
         chosen: false,
         promotion: group.has_primaries().then_some(100),
-        resources: group.resources.iter().map(|it| (it.name.clone(), State::Online)).collect(),
+        resources: group.resources.iter().map(|spec| (spec.name.clone(), State::Online)).collect(),
     };
     (record, copy)
 }
@@ -133,7 +133,7 @@ fn a_gated_group_is_protected_by_a_named_node_after_one_lease() {
     for cluster in [Cluster::new(3, &[address()]), Cluster::new(2, &[address()]).with_witness()] {
         let loss = cluster.expect(ProtectionState::Protected, "if n1 is lost, n2 takes over after 1.4 s");
         assert_eq!((loss.successor, loss.after_ms), (Some(name("n2")), Some(1_453)));
-        assert_eq!(cluster.of("web").losses.len(), 1, "no other loss affects it");
+        assert_eq!(cluster.of("web").losses.len(), 1, "no other loss affects the group");
     }
 }
 
@@ -141,8 +141,7 @@ fn a_gated_group_is_protected_by_a_named_node_after_one_lease() {
 fn maintenance_mode_removes_the_protection() {
     let mut cluster = Cluster::new(3, &[address()]);
     cluster.web().maintenance = true;
-    let loss =
-        cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down: maintenance mode is on");
+    let loss = cluster.expect(ProtectionState::Unprotected, "stays down because maintenance mode is on");
     assert_eq!(loss.remedy.unwrap(), "`steadfast maintenance off web`");
     cluster.web().maintenance = false;
     Arc::make_mut(&mut cluster.state.spec).maintenance = true;
@@ -156,14 +155,15 @@ fn a_standby_that_is_drained_or_keeps_failing_gives_no_protection() {
     cluster.expect(ProtectionState::Unprotected, "n2 is being drained");
     cluster.view.nodes[1].standing = Standing::Up;
     cluster.fail_starts_on("n2");
-    cluster.expect(ProtectionState::Unprotected, "but the group has failed there repeatedly");
+    cluster.expect(ProtectionState::Unprotected, "but the group has failed on that node repeatedly");
 }
 
 #[test]
 fn the_loss_of_any_voter_counts_once_the_quorum_has_no_reserve() {
     let mut cluster = Cluster::new(3, &[address()]);
     cluster.view.nodes[2].standing = Standing::Down;
-    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down: the cluster loses quorum");
+    let reason = "if n1 is lost, the group stays down because the cluster loses quorum";
+    cluster.expect(ProtectionState::Unprotected, reason);
     assert_eq!(cluster.of("web").losses.iter().filter(|loss| loss.is_fatal).count(), 2);
 }
 
@@ -198,8 +198,8 @@ fn members_without_a_vote_do_not_count_for_the_quorum() {
 
 #[test]
 fn what_the_configuration_cannot_do_is_by_design() {
-    let loss =
-        Cluster::new(3, &[disk()]).expect(ProtectionState::ByDesign, "if n1 is lost, it stays down: r: ");
+    let reason = "if n1 is lost, the group stays down because of resource r: ";
+    let loss = Cluster::new(3, &[disk()]).expect(ProtectionState::ByDesign, reason);
     assert_eq!(loss.next_command.unwrap(), "steadfast node confirm-down n1");
     let mut pinned = address();
     pinned["possible_owners"] = json!(["n1"]);
@@ -207,8 +207,8 @@ fn what_the_configuration_cannot_do_is_by_design() {
     Cluster::new(1, &[address()]).expect(ProtectionState::ByDesign, "no other node may run it");
     let mut pair = Cluster::new(2, &[address()]);
     (pair.view.conditions.voters, pair.view.only_voter) = ([name("n2")].into(), Some(name("n2")));
-    let loss =
-        pair.expect(ProtectionState::ByDesign, "if n2 is lost, it stays down: the cluster loses quorum");
+    let reason = "if n2 is lost, the group stays down because the cluster loses quorum";
+    let loss = pair.expect(ProtectionState::ByDesign, reason);
     assert!(loss.remedy.unwrap().contains("witness"));
 }
 
@@ -219,7 +219,7 @@ fn a_fence_device_protects_only_while_it_works() {
     Arc::make_mut(&mut cluster.state.spec).nodes.push(node);
     assert_eq!(cluster.expect(ProtectionState::Protected, "n2 takes over once n1 is fenced").after_ms, None);
     cluster.view.conditions.unusable_fences.insert(name("n1"));
-    cluster.expect(ProtectionState::Unprotected, "no fence device of n1 works");
+    cluster.expect(ProtectionState::Unprotected, "n1 has no working fence device");
 }
 
 #[test]
@@ -234,10 +234,10 @@ fn a_group_whose_node_loses_its_watchdog_is_unprotected_until_the_configuration_
     set_watchdog(&mut cluster, Some(WatchdogRecord { timeout_ms: 5_000, granularity_ms: 1_000 }));
     cluster.expect(ProtectionState::Protected, "n2 takes over after 20 s");
     set_watchdog(&mut cluster, None);
-    cluster.expect(ProtectionState::Unprotected, "it stays down");
+    cluster.expect(ProtectionState::Unprotected, "the group stays down");
     cluster.state.declaration = "# the watchdog is gone".into();
     set_watchdog(&mut cluster, None);
-    cluster.expect(ProtectionState::ByDesign, "it stays down");
+    cluster.expect(ProtectionState::ByDesign, "the group stays down");
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn a_resource_that_the_owner_may_still_run_counts_until_it_is_gone() {
     let copy = cluster.state.groups.values_mut().next().unwrap().copies.values_mut().next().unwrap();
     copy.needs
         .push(NeedRecord { resource: "old".parse().unwrap(), exclusive: model::desired::Exclusive::Process });
-    cluster.expect(ProtectionState::Unprotected, "it stays down: old: ");
+    cluster.expect(ProtectionState::Unprotected, "the group stays down because of resource old: ");
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn a_gap_in_the_quorum_interrupts_the_groups_of_the_survivor() {
     assert_eq!(web.protection, ProtectionState::Protected);
     assert_eq!(
         web.losses[1].reason,
-        "if n2 is lost, it stops, and restarts once n2 is fenced (estimated: 4.6 s)"
+        "if n2 is lost, the group stops, and restarts once n2 is fenced (estimated: 4.6 s)"
     );
 }
 
@@ -284,7 +284,7 @@ fn a_primary_is_protected_only_by_a_replica_that_can_be_promoted() {
     assert_eq!(cluster.of("web").losses[1].outcome, LossOutcome::Continues);
     assert_eq!(cluster.of("web").health, Health::Healthy);
     cluster.web().copies[1].promotion = None;
-    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down");
+    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, the group stays down");
 }
 
 #[test]
@@ -294,9 +294,9 @@ fn a_clone_without_a_primary_or_with_a_failing_replica_is_degraded() {
     cluster.fail_starts_on("n2");
     assert_eq!(
         cluster.of("web").health,
-        Health::Degraded("1 of 2 instances run; `r` failed on n2".to_owned())
+        Health::Degraded("1 of 2 instances running; `r` failed on n2".to_owned())
     );
-    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, it stays down");
+    cluster.expect(ProtectionState::Unprotected, "if n1 is lost, the group stays down");
     (cluster.web().copies[0].primary, cluster.web().copies[0].promotion) = (false, None);
     let web = cluster.of("web");
     assert!(
@@ -328,7 +328,7 @@ fn the_forecast_of_apply_is_that_of_the_new_configuration() {
     let spec = serde_json::from_value(json!({"groups": [address(), database]})).unwrap();
     let after = forecast_after_apply(&cluster.state, cluster.view, &spec);
     assert!(
-        after.len() == 2 && after.values().all(|it| it.protection == ProtectionState::Protected),
+        after.len() == 2 && after.values().all(|group| group.protection == ProtectionState::Protected),
         "{after:#?}"
     );
 }

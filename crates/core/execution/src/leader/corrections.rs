@@ -1,7 +1,7 @@
-//! Failures belong to the configuration that caused them: once the file has changed a group, its earlier failures are
-//! cleared, so that nobody has to do that after correcting a mistake.
+//! Clears the earlier failures of a group when its configuration changes. The failures belong to the configuration that
+//! caused them, so an administrator need not clear them after correcting a mistake.
 //!
-//! Every node notes the changes. So the next leader knows them, if this one is lost in that moment.
+//! Every node tracks the changes, so that the next leader knows them if the current one is lost at that moment.
 
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::{ClusterState, GroupRecord};
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A failure that was noticed before the change may be written down until then.
+/// How long a change is remembered. A failure that was detected before the change may still be recorded in this time.
 const CHANGE_RETENTION: Duration = Duration::from_secs(10);
 
-/// A request that was not carried out is repeated after this.
+/// The delay before a request that had no effect is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The groups that the file has changed lately.
+/// The groups whose configuration has changed recently.
 #[derive(Debug, Default)]
 pub(super) struct Corrections {
     known: Option<Arc<ClusterState>>,
@@ -31,7 +31,7 @@ struct Change {
 }
 
 impl Corrections {
-    /// Compares the file with the last one that was seen.
+    /// Compares the cluster configuration with the previous one, and records the groups that changed.
     pub(super) fn note(&mut self, state: &Arc<ClusterState>, now: Moment, wall: Timestamp) {
         let is_same = |known: &Arc<ClusterState>| known.requested == state.requested;
         if self.known.as_ref().is_some_and(is_same) {
@@ -52,8 +52,8 @@ impl Corrections {
                 record.failures.iter().any(|failure| failure.at < change.at)
                     || record.failovers.iter().any(|at| *at < change.at)
             };
-            let was_asked = change.asked.is_some_and(|asked| now.since(asked) < RETRY_DELAY);
-            if !was_asked && state.groups.get(group).is_some_and(is_stale) {
+            let was_requested = change.asked.is_some_and(|asked| now.since(asked) < RETRY_DELAY);
+            if !was_requested && state.groups.get(group).is_some_and(is_stale) {
                 change.asked = Some(now);
                 due.push(group.clone());
             }
@@ -62,13 +62,13 @@ impl Corrections {
     }
 }
 
-/// The groups that run in another way from now on.
+/// The groups whose resources or policy differ between the two configurations.
 fn changed(before: &ClusterSpec, after: &ClusterSpec) -> Vec<GroupName> {
-    let is_other = |group: &&GroupSpec| {
-        let was = before.group(&group.name);
-        was.is_some_and(|was| was.resources != group.resources || was.policy != group.policy)
+    let has_changed = |group: &&GroupSpec| {
+        let previous = before.group(&group.name);
+        previous.is_some_and(|previous| previous.resources != group.resources || previous.policy != group.policy)
     };
-    after.groups.iter().filter(is_other).map(|group| group.name.clone()).collect()
+    after.groups.iter().filter(has_changed).map(|group| group.name.clone()).collect()
 }
 
 #[cfg(test)]
@@ -103,12 +103,12 @@ mod tests {
         corrections.note(&state(1, 1, 999_000), now, wall);
         assert!(corrections.due(&state(1, 1, 999_000), now).is_empty(), "nothing has changed");
         corrections.note(&state(2, 1, 999_000), now, wall);
-        assert!(corrections.due(&state(2, 1, 999_000), now).is_empty(), "another group has");
+        assert!(corrections.due(&state(2, 1, 999_000), now).is_empty(), "only another group has changed");
         corrections.note(&state(3, 2, 999_000), now, wall);
         assert_eq!(corrections.due(&state(3, 2, 999_000), now), ["web".parse().unwrap()]);
-        assert!(corrections.due(&state(3, 2, 999_000), now).is_empty(), "it is asked for once");
+        assert!(corrections.due(&state(3, 2, 999_000), now).is_empty(), "the request is sent once");
         let later = now.plus(RETRY_DELAY);
-        assert!(corrections.due(&state(3, 2, 1_000_001), later).is_empty(), "it fails as it is now");
+        assert!(corrections.due(&state(3, 2, 1_000_001), later).is_empty(), "it failed after the change");
         assert_eq!(corrections.due(&state(3, 2, 999_000), later), ["web".parse().unwrap()]);
         assert!(corrections.due(&state(3, 2, 999_000), now.plus(CHANGE_RETENTION)).is_empty());
     }

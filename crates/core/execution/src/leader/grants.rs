@@ -1,7 +1,7 @@
 //! Lease grants across the terms of a node, and the takeover times that follow from them.
 //!
-//! The rules are those of [`lease::Authority`]. This module creates one for each term that the node leads, feeds it the
-//! ownerships from the database, and translates its answers for the planner.
+//! [`lease::Authority`] implements the rules. This module creates one for each term that the node leads, passes it the
+//! ownerships from the database, and translates its results for the planner.
 
 use crate::Clock;
 use lease::authority::Applied;
@@ -12,7 +12,7 @@ use model::{GroupName, Moment, NodeId, Revision};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A copy of a group. Each copy of a clone has its own owner and its own wait.
+/// Identifies an instance of a group. Each instance of a clone has its own owner and its own takeover wait.
 type CopyKey = (GroupName, NodeId);
 
 /// The leader's side of leases.
@@ -28,7 +28,7 @@ struct Term {
 }
 
 impl Grantor {
-    /// Node `me` leads `term`, whose voters are `electorates`. `now` is read after the election was won.
+    /// Records that node `me` leads `term`, whose voters are `electorates`. Read `now` after the election was won.
     pub fn lead(
         &mut self,
         now: Moment,
@@ -43,7 +43,7 @@ impl Grantor {
         }
     }
 
-    /// This node does not lead.
+    /// Discards the state of the term, because this node is not the leader.
     pub fn step_down(&mut self) {
         self.0 = None;
     }
@@ -60,14 +60,14 @@ impl Grantor {
         self.0.as_ref().filter(|term| term.authority.is_known()).map(|term| term.number)
     }
 
-    /// A voter states, in its answer to the leader of `term`, that it last answered an older leader `age` ago.
+    /// Records a voter's statement, in a response in `term`, that it last responded to an older leader `age` ago.
     pub fn record_evidence(&mut self, now: Moment, term: u64, voter: NodeId, age: Duration) {
         if let Some(current) = self.0.as_mut().filter(|current| current.number == term) {
             current.authority.evidence(now, voter, age);
         }
     }
 
-    /// Passes on the database as applied on this node. `entry_term` is the term of its latest entry.
+    /// Passes the locally applied database to the authority. `entry_term` is the term of its latest entry.
     pub fn apply_database(&mut self, state: &ClusterState, entry_term: u64) {
         let Some(term) = &mut self.0 else { return };
         let latest = (entry_term, state.revision);
@@ -78,18 +78,18 @@ impl Grantor {
         }
     }
 
-    /// Queues a request. `now` and `mark` are read after it arrived. Returns false if this node does not lead.
+    /// Queues a request. Read `now` and `mark` after it arrived. Returns false if this node is not the leader.
     pub fn queue_request(&mut self, now: Moment, mark: Mark, request: LeaseRequest) -> bool {
         self.0.as_mut().map(|term| term.authority.requested(now, mark, request)).is_some()
     }
 
-    /// Grants the requests that arrived before `quorum`, the start of a round that a majority has answered.
+    /// Grants the requests that arrived before `quorum`, the start of a round that a majority has acknowledged.
     pub fn grant(&mut self, now: Moment, quorum: Mark, voter: &mut Voter) -> Vec<LeaseGrant> {
         self.0.as_mut().map(|term| term.authority.grants(now, quorum, voter)).unwrap_or_default()
     }
 
-    /// When another node may take over a copy whose bound is `wait`. The clock of one of `peers` must confirm that the
-    /// wait is over.
+    /// When another node may take over an instance whose bound is `wait`. The clock of one of `peers` must confirm that
+    /// the wait has elapsed.
     #[must_use]
     pub fn takeover(
         &self,
@@ -109,7 +109,7 @@ impl Grantor {
         match (term.authority.takeover(clock.boot, &(group.clone(), owner), wait, clocks, peers), wait) {
             (Takeover::Now, _) => planner::Takeover::Now,
             (Takeover::At(at), _) => after(at.since(clock.boot)),
-            // The copy is about to be revoked, and the wait is at most this long from then.
+            // The ownership is about to be revoked, and the wait lasts at most this long from then.
             (Takeover::Never(TakeoverObstacle::StillHeld(_)), Wait::For(span)) => after(span),
             (Takeover::Never(TakeoverObstacle::StillHeld(_)), Wait::Never(lack)) => {
                 planner::Takeover::Never(lack.to_string())

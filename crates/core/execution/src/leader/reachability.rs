@@ -1,8 +1,8 @@
 //! Finds nodes whose heartbeats arrive although the leader cannot work with them (docs/design/reachability.md).
 //!
-//! Heartbeats are UDP datagrams, and prove one direction of one protocol. A usable node also answers the leader's requests,
-//! sends lease requests and reports, and applies the database. The verdicts affect availability only: a takeover from an
-//! unreachable node waits for the same bound as any other.
+//! Heartbeats are UDP datagrams, and prove only one direction of one protocol. A usable node also responds to the
+//! leader's requests, sends lease requests and reports, and applies the database. The verdicts affect availability
+//! only: a takeover from an unreachable node waits for the same bound as any other.
 //!
 //! Timeouts count *observed* time, which does not advance while the leader is stalled or has no quorum.
 
@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The least contact timeout of any profile. It covers a restart of the daemon and several TCP retransmissions.
+/// The minimum contact timeout of any profile. It covers a restart of the daemon and several TCP retransmissions.
 const CONTACT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
-/// The least time between two attempts to hand over the leadership, in case the next leader has the same fault.
+/// The minimum interval between two attempts to transfer leadership, in case the next leader has the same fault.
 const HAND_OVER_BACKOFF: Duration = Duration::from_secs(30);
 
 /// How long a node may be without contact in one direction. Also the timeout of a probe.
@@ -33,31 +33,32 @@ pub fn contact_timeout(timers: &Timers) -> Duration {
 pub enum Fault {
     /// No request passes in either direction.
     NoContact,
-    /// It does not answer the leader's requests, while its own arrive.
+    /// The node does not respond to the leader's requests, while its own requests arrive.
     NoAnswers,
-    /// It answers, but its lease requests or reports do not arrive.
+    /// The node responds, but its lease requests or reports do not arrive.
     NoRequests,
-    /// Requests pass, but it does not apply the database.
+    /// Requests pass, but the node does not apply the database.
     Lagging,
 }
 
 impl Fault {
-    /// What fails, and in which direction.
+    /// Describes the fault, including its direction.
     #[must_use]
     pub fn describe(self, leader: &str, node: &str) -> String {
         match self {
             Self::NoContact => format!(
-                "traffic from {leader} to {node} is lost, or all TCP between them: heartbeats from {node} arrive, but \
-                 no answers or requests"
+                "traffic from {leader} to {node}, or all TCP traffic between them, is being dropped (heartbeats from \
+                 {node} arrive, but no responses or requests)"
             ),
             Self::NoAnswers => format!(
-                "TCP connections from {leader} to {node} fail, so it cannot replicate the database or receive orders"
+                "TCP connections from {leader} to {node} fail, so {node} cannot replicate the cluster database or \
+                 receive orders"
             ),
             Self::NoRequests => format!(
-                "TCP connections from {node} to {leader} fail, so it cannot renew its lease or send reports"
+                "TCP connections from {node} to {leader} fail, so {node} cannot renew its lease or send reports"
             ),
             Self::Lagging => {
-                format!("{node} does not apply the database changes from {leader}; its disk may be stalled")
+                format!("{node} is not applying database changes from {leader}; its disk may be stalled")
             }
         }
     }
@@ -69,11 +70,11 @@ pub enum Reach {
     /// No fault is known.
     #[default]
     Reachable,
-    /// It owns nothing, and has not answered since it returned or since the election. It gets no groups yet.
+    /// The node owns nothing, and has not responded since it returned or since the election. It gets no groups yet.
     Unconfirmed,
-    /// It has a fault, but its groups run under a valid lease. It keeps them and gets no others.
+    /// The node has a fault, but its groups run under a valid lease. It keeps them and gets no others.
     Impaired(Fault),
-    /// It has a fault and counts as down: it gets no lease, and its ownerships are revoked.
+    /// The node has a fault and counts as down: it gets no lease, and its ownerships are revoked.
     Lost(Fault),
 }
 
@@ -94,13 +95,13 @@ impl Reach {
     }
 }
 
-/// A node's answer to a probe: the members with which it has no contact. Sent between versions.
+/// A node's response to a probe: the members with which it has no contact. Exchanged between different versions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokenLinks {
-    /// Members whose heartbeats it does not receive.
+    /// Members whose heartbeats the node does not receive.
     pub no_heartbeats: BTreeSet<NodeId>,
-    /// Members that do not answer its requests.
+    /// Members that do not respond to the node's requests.
     pub no_answers: BTreeSet<NodeId>,
 }
 
@@ -109,20 +110,20 @@ pub struct BrokenLinks {
 pub enum LinkFault {
     /// The node receives no heartbeats from this member.
     NoHeartbeatsFrom(NodeId),
-    /// This member does not answer the node's requests.
+    /// This member does not respond to the node's requests.
     NoAnswersFrom(NodeId),
 }
 
-/// What the leader observes at a heartbeat.
+/// The leader's observations at a heartbeat.
 #[derive(Debug, Clone, Copy)]
 pub struct Tick<'a> {
-    /// The time.
+    /// The current time.
     pub now: Moment,
     /// The leader.
     pub me: NodeId,
-    /// Its term.
+    /// The leader's term.
     pub term: u64,
-    /// Whether a majority has acknowledged its recent Raft messages.
+    /// Whether a majority has acknowledged the leader's recent Raft messages.
     pub has_raft_quorum: bool,
     /// The timers in force.
     pub timers: &'a Timers,
@@ -132,14 +133,14 @@ pub struct Tick<'a> {
     pub voters: &'a BTreeSet<NodeId>,
     /// The other members that are up according to their heartbeats.
     pub heard: &'a BTreeSet<NodeId>,
-    /// For each follower, the age of the latest Raft request that it answered.
+    /// For each follower, the age of the latest Raft request to which it responded.
     pub answer_ages: &'a BTreeMap<NodeId, Duration>,
 }
 
 /// An output of [`Reachability::tick`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Send a probe, and pass its answer to [`Reachability::probe_answered`].
+    /// Send a probe, and pass its response to [`Reachability::record_probe_response`].
     Probe(NodeId),
     /// The fault is on the leader's side. Transfer the leadership to this node.
     HandOver(NodeId),
@@ -165,7 +166,7 @@ pub struct Reachability {
 }
 
 impl Reachability {
-    /// This node does not lead, and has no verdicts.
+    /// Discards all verdicts, because this node is not the leader.
     pub fn step_down(&mut self) {
         *self = Self::default();
     }
@@ -203,28 +204,28 @@ impl Reachability {
         actions
     }
 
-    /// A lease request has arrived. Returns whether it may be granted.
+    /// Records a lease request. Returns whether it may be granted.
     pub fn admit_lease_request(&mut self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get_mut(&node) else { return true };
         peer.lease_requested(self.now);
         !matches!(peer.reach(), Reach::Lost(_))
     }
 
-    /// A report has arrived from a node that has applied `revision`.
+    /// Records a report from a node that has applied `revision`.
     pub fn report_received(&mut self, node: NodeId, revision: Revision) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.report_received(self.now, revision);
         }
     }
 
-    /// An order is being sent to a node.
+    /// Records that an order is being sent to a node.
     pub fn order_sent(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.order_sent();
         }
     }
 
-    /// A node has answered a probe.
+    /// Records a node's response to a probe.
     pub fn probe_answered(&mut self, node: NodeId, links: &BrokenLinks) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.probe_answered(self.now, links);
@@ -256,21 +257,21 @@ impl Reachability {
 
     /// The node that should lead instead, if this one receives no heartbeats or no requests from most voters.
     ///
-    /// Of two nodes either could be at fault, and the leader can run everything itself, so it stays.
+    /// With two nodes, either could be at fault and the leader can run everything itself, so it keeps the leadership.
     fn successor(&self, tick: &Tick<'_>) -> Option<NodeId> {
         if self.now < self.next_hand_over || !tick.has_raft_quorum || self.peers.len() < 2 {
             return None;
         }
         let (now, timeout) = (self.now, contact_timeout(tick.timers));
         let is_majority = |count: usize| count * 2 > tick.voters.len();
-        let answering = || {
+        let responding = || {
             let voters = self.peers.iter().filter(|(id, _)| tick.voters.contains(id));
             voters.filter(|(id, _)| tick.answer_ages.get(id).is_some_and(|age| *age < tick.timers.lease))
         };
         if !is_majority(1 + tick.voters.intersection(tick.heard).count()) {
-            return answering().find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);
+            return responding().find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);
         }
-        let expired = || answering().filter(|(_, peer)| peer.lease_request_age(now) > tick.timers.lease);
+        let expired = || responding().filter(|(_, peer)| peer.lease_request_age(now) > tick.timers.lease);
         let overdue = expired().find(|(_, peer)| peer.lease_request_age(now) > timeout);
         overdue.filter(|_| is_majority(expired().count())).map(|(id, _)| *id)
     }

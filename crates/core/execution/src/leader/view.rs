@@ -19,7 +19,7 @@ pub type NodeAttributes = BTreeMap<String, BTreeMap<String, String>>;
 pub struct Observations {
     /// The observing node.
     pub me: Option<NodeId>,
-    /// Whether it has a quorum.
+    /// Whether the observing node has a quorum.
     pub has_quorum: bool,
     /// The current voters.
     pub voters: BTreeSet<NodeId>,
@@ -37,7 +37,7 @@ impl Observations {
         self.me == Some(id) || self.heard.contains_key(&id) && !counts_as_down
     }
 
-    /// The standing of a member.
+    /// The availability of a member, as the planner sees it.
     #[must_use]
     pub fn standing(
         &self,
@@ -51,7 +51,7 @@ impl Observations {
             _ if self.me == Some(id) && !self.has_quorum => Standing::Isolated,
             _ if !self.is_available(id) => Standing::Down,
             _ if reports.latest(id).is_some_and(|report| report.leaving) => Standing::Draining,
-            // It joined with components that differ from the baseline.
+            // The node joined with components that differ from the baseline.
             _ if record.readiness.maintenance => Standing::Maintenance,
             _ if state.rollout.as_ref().is_some_and(|rollout| rollout.drains(id)) => Standing::Draining,
             NodeIntent::Active => Standing::Up,
@@ -68,7 +68,7 @@ impl Observations {
             .collect()
     }
 
-    /// The addresses of a member by network number, without the networks on which only its heartbeats are missing.
+    /// The addresses of a member by network number. If it is up, networks without its heartbeats are omitted.
     fn networks(&self, id: NodeId, record: &NodeRecord) -> BTreeMap<String, IpAddr> {
         let is_up = |index: usize| self.heard.get(&id).is_none_or(|networks| networks.contains(&index));
         let endpoints = record.endpoints.iter().enumerate().filter(|(index, _)| is_up(*index));
@@ -76,8 +76,8 @@ impl Observations {
     }
 }
 
-/// Queries whose answers change while a plan is made, or are too expensive to collect for every poll. None of them has a
-/// side effect.
+/// Queries whose results change while a plan is made, or are too expensive to collect for every poll. None of them has
+/// a side effect.
 pub trait Environment {
     /// The current time.
     fn clock(&self) -> Clock;
@@ -98,7 +98,7 @@ pub trait Environment {
     fn planned_spec<'s>(&self, spec: &'s ClusterSpec) -> Cow<'s, ClusterSpec>;
 }
 
-/// Everything that a plan is made from.
+/// The inputs of a plan.
 #[derive(Clone, Copy)]
 pub struct Inputs<'a> {
     /// The database. Read it after the reports, so that it is at least as new as they are.
@@ -139,7 +139,7 @@ impl Inputs<'_> {
             }
             match self.takeover(group, owner) {
                 Takeover::Never(why) if environment.will_fence(state, owner) => {
-                    Takeover::Never(format!("{why}; its fence device is asked to switch it off"))
+                    Takeover::Never(format!("{why}; the node is being fenced"))
                 }
                 takeover => takeover,
             }
@@ -157,20 +157,20 @@ impl Inputs<'_> {
         }
     }
 
-    /// The standing of every node.
+    /// The availability of every node.
     #[must_use]
     pub fn standings(&self) -> BTreeMap<NodeId, Standing> {
         let standing = |id, record| self.observed.standing(self.state, self.reports, id, record);
         self.state.nodes.iter().map(|(id, record)| (*id, standing(*id, record))).collect()
     }
 
-    /// When another node may take over the copy of a group that `owner` has.
+    /// When another node may take over `owner`'s instance of a group.
     #[must_use]
     pub fn takeover(&self, group: &GroupName, owner: NodeId) -> Takeover {
         self.copy(group, owner).map_or(Takeover::Now, |copy| self.takeover_of_copy(group, owner, copy))
     }
 
-    /// The resources that wait on every node for a disk or an address that another group still has.
+    /// The resources that cannot start on any node because another group still holds their disk or address.
     #[must_use]
     pub fn occupied(&self) -> Vec<NotReady> {
         let takeover = |group: &GroupName, owner: NodeId, resource: &ResourceName| {
@@ -189,7 +189,7 @@ impl Inputs<'_> {
         self.environment.takeover_after(group, owner, takeover_wait::wait(self.state, group, owner, copy))
     }
 
-    /// An impaired node keeps what it runs, and can start no resource of any type.
+    /// Marks every resource type as unusable on an impaired node, which keeps its running resources but starts none.
     fn unreachable_types(&self, id: NodeId) -> Vec<NotReady> {
         let Some(Reach::Impaired(fault)) = self.observed.reach.get(&id) else { return Vec::new() };
         let reason = fault.describe("the leader", "this node");
@@ -204,7 +204,7 @@ impl Inputs<'_> {
         let Self { state, observed, .. } = self;
         let networks = |(id, record): (&NodeId, &NodeRecord)| match record.place {
             None => Some(observed.networks(*id, record)),
-            // A directory, an object store or a disk is reached over the networks of this node.
+            // A file share, cloud or disk witness is reached over the networks of this node.
             Some(_) => observed.me.and_then(|me| Some(observed.networks(me, state.nodes.get(&me)?))),
         };
         state
@@ -216,7 +216,7 @@ impl Inputs<'_> {
             .collect()
     }
 
-    /// The one of two nodes that has the only vote.
+    /// In a two-node cluster with a single voter, the name of that voter.
     fn only_voter(&self) -> Option<NodeName> {
         let voters = &self.observed.voters;
         let voter = voters.first().filter(|_| voters.len() == 1 && self.state.nodes.len() == 2)?;
@@ -224,7 +224,7 @@ impl Inputs<'_> {
     }
 }
 
-/// The cluster's attributes that the configuration does not set for this node, then the node's own from the database.
+/// The cluster-wide attributes that the configuration does not override for this node, then the node's stored ones.
 fn stored_attributes<'s>(
     state: &'s ClusterState,
     record: &'s NodeRecord,
@@ -238,8 +238,8 @@ fn stored_attributes<'s>(
 
 /// The types that the node cannot load, and the resources whose components differ from the baseline.
 fn recorded_not_ready<'s>(state: &'s ClusterState, record: &'s NodeRecord) -> impl Iterator<Item = NotReady> {
-    let lost = record.types.iter().filter_map(|(kind, problem)| Some((kind, problem.as_ref()?)));
-    let types = lost.map(|(kind, problem)| NotReady {
+    let unloadable = record.types.iter().filter_map(|(kind, problem)| Some((kind, problem.as_ref()?)));
+    let types = unloadable.map(|(kind, problem)| NotReady {
         kind: kind.clone(),
         resource: None,
         reason: problem.reason.clone(),

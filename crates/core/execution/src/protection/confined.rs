@@ -1,14 +1,14 @@
-//! Tells for which resources the gate of their processes is enough.
+//! Determines for which resources the process gate is sufficient.
 //!
-//! A gate drops the packets of the processes in a resource's cgroup. It does nothing about a process that another
-//! program starts for the resource, such as a container or a login session, because that one is in another cgroup.
-//! `exclusive = "gate"` in the file says that there is none.
+//! A gate drops the packets of the processes in a resource's cgroup. It does not cover a process that another program
+//! starts on the resource's behalf, such as a container or a login session, because that process is in another cgroup.
+//! With `exclusive = "gate"`, the administrator declares that there is no such process.
 
 use model::desired::{ResourceSpec, Value, programs_of_command};
 use std::fmt;
 
-/// Agents whose processes all stay in their cgroup. `cargo xtask agents` runs each of them and looks. An agent that calls
-/// `su` is not among them: systemd moves what that starts into a session of its own.
+/// Resource agents whose processes all stay in their cgroup. `cargo xtask agents` runs each of them to verify this.
+/// Agents that call `su` are excluded, because systemd moves the processes that `su` starts into a separate session.
 pub const CONFINED_AGENTS: [&str; 14] = [
     "Delay",
     "Pure-FTPd",
@@ -26,7 +26,7 @@ pub const CONFINED_AGENTS: [&str; 14] = [
     "vsftpd",
 ];
 
-/// Programs that have others do their work: containers, virtual machines, login sessions, other machines.
+/// Programs that run their workload elsewhere: in containers, virtual machines, login sessions or on other machines.
 const LAUNCHERS: [&str; 28] = [
     "at",
     "batch",
@@ -58,28 +58,28 @@ const LAUNCHERS: [&str; 28] = [
     "virsh",
 ];
 
-/// The same for units, by the beginning of their names.
+/// Name prefixes of the systemd units that do the same.
 const UNITS_OF_LAUNCHERS: [&str; 9] =
     ["containerd", "cron", "docker", "libvirt", "lxc", "podman", "snapd", "supervisor", "systemd-"];
 
-/// The reason for which the gate of a resource's processes is not enough.
+/// The reason why the process gate of a resource is not sufficient.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GateGap {
-    /// This program starts others in cgroups of their own.
+    /// This program starts processes in other cgroups.
     Launcher(String),
-    /// Nobody has looked where the processes of this type are.
+    /// The processes of this resource type have not been verified to stay in their cgroup.
     Unknown,
-    /// The file demands that its processes have ended.
+    /// The configuration explicitly requires the resource's processes to have exited.
     Declared,
-    /// Its unit runs outside the cgroups that have a gate.
+    /// The resource's unit runs outside the gated cgroups.
     Unit,
-    /// A socket unit starts it, so its listening socket belongs to systemd's cgroup.
+    /// The service is socket-activated, so its listening socket belongs to systemd's cgroup.
     Socket,
-    /// It writes to disks outside its own processes.
+    /// The resource causes disk writes outside its own processes.
     DiskWrites,
-    /// Its node may still run it as an earlier configuration defined it.
+    /// The node may still run the resource with an earlier configuration.
     Outdated,
-    /// Other machines can write to the same storage, in words.
+    /// Other machines can write to the same storage. Contains the description.
     Storage(String),
 }
 
@@ -87,22 +87,22 @@ impl fmt::Display for GateGap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Launcher(program) => {
-                write!(f, "its gate does not cover what `{program}` starts")
+                write!(f, "the gate does not cover processes started by `{program}`")
             }
-            Self::Unknown => f.write_str("its gate may not cover all that it starts"),
-            Self::Declared => f.write_str("`exclusive = \"process\"` demands that its processes have ended"),
-            Self::Unit => f.write_str("its unit has not been seen behind its gate yet"),
+            Self::Unknown => f.write_str("the gate may not cover all processes that the resource starts"),
+            Self::Declared => f.write_str("`exclusive = \"process\"` requires all processes to have exited"),
+            Self::Unit => f.write_str("the systemd unit is not yet confirmed to be behind the gate"),
             Self::Socket => {
-                f.write_str("a systemd socket starts it, and its gate does not cover that socket")
+                f.write_str("the service is socket-activated, and the gate does not cover the systemd socket")
             }
-            Self::DiskWrites => f.write_str("a gate does not stop its disk writes"),
-            Self::Outdated => f.write_str("its node may still run it with the previous configuration"),
+            Self::DiskWrites => f.write_str("the gate does not block disk writes"),
+            Self::Outdated => f.write_str("the resource may still be running with its old configuration"),
             Self::Storage(why) => f.write_str(why),
         }
     }
 }
 
-/// Why the gate of a resource's processes does not keep all that it does on its node, whatever storage the node has.
+/// Why the process gate cannot contain all effects of a resource, regardless of the node's storage.
 #[must_use]
 pub fn gate_gap(spec: &ResourceSpec) -> Option<GateGap> {
     if !spec.policy.default_exclusive {
@@ -121,7 +121,7 @@ fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {
             Some(Value::List(command)) => gap_of_command(command),
             _ => Some(GateGap::Unknown),
         },
-        // A unit that starts containers is one of its own kind.
+        // A unit counts as confined unless it is a known launcher, such as a container runtime.
         unit if unit.starts_with("systemd:") => {
             let name = unit.trim_start_matches("systemd:");
             let launcher = UNITS_OF_LAUNCHERS.iter().find(|launcher| name.starts_with(**launcher));

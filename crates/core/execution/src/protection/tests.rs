@@ -1,4 +1,4 @@
-//! Tests of which protection counts for which resource.
+//! Tests of which protection applies to which resource.
 
 use super::*;
 use model::stored::StorageReach;
@@ -38,7 +38,7 @@ fn a_guests_gate_waits_for_the_pauses_that_somebody_vouches_for() {
     let waits =
         |pause, guest| wait_of(&settings(pause), &means(guest), demand(Exclusive::Gate, GateOf::Address));
     let without = waits(None, false);
-    assert_eq!(waits(None, true), without, "event 20910 says what that does not cover");
+    assert_eq!(waits(None, true), without, "event 20910 reports the remaining risk");
     assert_eq!(waits(Some(ms(1_000)), false), without, "no hypervisor, no pause");
     let longer = waits(Some(ms(1_000)), true).unwrap() - without.unwrap();
     assert!((1_000..=1_002).contains(&longer), "{longer} ms longer");
@@ -53,10 +53,10 @@ fn a_gate_is_recommended_only_where_it_would_help() {
         bound.resources[0].shorter.clone()
     };
     assert_eq!(remedies(GateOf::Processes)[0], Remedy::DeclareGate);
-    assert_eq!(remedies(GateOf::Nothing)[0], Remedy::Watchdog, "nothing of it can be gated");
+    assert_eq!(remedies(GateOf::Nothing)[0], Remedy::Watchdog, "the resource cannot be gated");
 }
 
-/// Two nodes with these disks, and a program on the first.
+/// The bound for a process on the first of two nodes that have this storage.
 fn bound_beside(storage: [Option<StorageReach>; 2], default_exclusive: bool) -> Bound {
     let mut state = ClusterState::default();
     for (number, storage) in (1..).zip(storage) {
@@ -91,7 +91,7 @@ fn a_program_is_taken_over_after_its_lease_where_no_storage_is_shared() {
         assert_eq!(wait_ms(bound.wait()), None);
         assert_eq!(bound.resources[0].gate_gap.as_deref(), Some(why));
     };
-    never([own(), own()], false, "`exclusive = \"process\"` demands that its processes have ended");
+    never([own(), own()], false, "`exclusive = \"process\"` requires all processes to have exited");
     never([disk("a"), disk("a")], true, "n2 has the disk a too");
     never([own(), None], true, "n2 has not reported its storage yet");
     let nfs = StorageReach { shared: ["/srv (nfs4)".to_owned()].into(), ..StorageReach::default() };
@@ -128,7 +128,7 @@ fn web() -> GroupName {
     "web".parse().unwrap()
 }
 
-/// The wait in milliseconds and the remedies of that copy.
+/// The wait in milliseconds and the remedies for the instance of `web`.
 fn live(state: &ClusterState) -> (Option<u64>, Vec<Remedy>) {
     let copy = &state.groups[&web()].copies[&NodeId(1)];
     let bound =
@@ -157,7 +157,7 @@ fn a_gate_is_recommended_for_a_database_only_without_shared_storage_and_disks() 
     let mut state = running(&database);
     assert_eq!(live(&state).1[0], Remedy::DeclareGate);
     let demands =
-        [&database, &resource("physical-disk", "")].map(|it| Demand::new(it, it.exclusive, |_| None));
+        [&database, &resource("physical-disk", "")].map(|spec| Demand::new(spec, spec.exclusive, |_| None));
     let with_disk = bound_on(&settings(None), &node(&mut state).means, demands.into_iter());
     assert_eq!(with_disk.decisive().unwrap().shorter[0], Remedy::FenceOrWatchdog);
     node(&mut state).means.storage.as_mut().unwrap().shared.insert("/srv (nfs4)".to_owned());
@@ -207,7 +207,7 @@ fn a_restart_grace_period_counts_like_the_lease() {
         since: model::Timestamp::default(),
     };
     state.groups.get_mut(&web()).unwrap().restart_grace.insert(NodeId(1), grace(2));
-    assert_eq!(live(&state).0, Some(1_453), "it is of another ownership");
+    assert_eq!(live(&state).0, Some(1_453), "the grace period belongs to another generation");
     state.groups.get_mut(&web()).unwrap().restart_grace.insert(NodeId(1), grace(1));
     assert_eq!(live(&state).0, Some(46_543));
     node(&mut state).means.gate = Some(GateKind::Nftables);

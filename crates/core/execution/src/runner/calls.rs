@@ -1,4 +1,4 @@
-//! Calls to monitors, and the consequences of their answers.
+//! Calls to resource monitors, and the handling of their results.
 
 use super::local::{Phase, Unit, word};
 use super::newcomers::Newcomer;
@@ -16,187 +16,188 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// A reason is for people, and goes into the database.
+/// The maximum length of a reason, in characters. Reasons are shown to users and stored in the database.
 const REASON_MAX: usize = 300;
 
 impl Runner {
-    pub(super) fn probe(&mut self, group: &GroupName, one: &ResourceName) -> Result<(), Refused> {
-        if self.unit(group, one)?.call.is_none() {
-            self.call(group, one, Verb::Probe);
+    pub(super) fn probe(&mut self, group: &GroupName, name: &ResourceName) -> Result<(), Refused> {
+        if self.unit(group, name)?.call.is_none() {
+            self.call(group, name, Verb::Probe);
         }
         Ok(())
     }
 
-    /// Looks at what does not run here although its address is `here`. What is found is told by [`Effect::StrayAddress`],
-    /// and reported to the leader.
+    /// Probes offline resources of groups that this node does not own if their address is among the local addresses
+    /// `here`. A resource found running produces [`Effect::StrayAddress`], and is reported to the leader.
     pub fn look_for_stray_addresses(&mut self, here: &BTreeSet<IpAddr>) {
         let mut found = Vec::new();
         for (group, local) in self.groups.iter_mut().filter(|(group, _)| !self.held.contains_key(*group)) {
-            let is_idle = |unit: &Unit| unit.state == State::Offline && unit.call.is_none();
-            for (one, unit) in &mut local.units {
-                unit.stray = match unit.spec.exclusive_thing() {
-                    Some((_, ExclusiveThing::Address(address))) if is_idle(unit) => {
+            let is_idle = |resource: &Unit| resource.state == State::Offline && resource.call.is_none();
+            for (name, resource) in &mut local.units {
+                resource.stray = match resource.spec.exclusive_thing() {
+                    Some((_, ExclusiveThing::Address(address))) if is_idle(resource) => {
                         here.contains(&address).then_some(address)
                     }
                     _ => None,
                 };
-                found.extend(unit.stray.map(|_| (group.clone(), one.clone())));
+                found.extend(resource.stray.map(|_| (group.clone(), name.clone())));
             }
         }
-        for (group, one) in found {
-            self.call(&group, &one, Verb::Probe);
+        for (group, name) in found {
+            self.call(&group, &name, Verb::Probe);
         }
     }
 
-    /// A resource was looked at because its address is here.
-    fn tell_of_stray(&mut self, group: &GroupName, one: &ResourceName) {
+    /// Emits [`Effect::StrayAddress`] if the probe for a stray address found the resource running.
+    fn tell_of_stray(&mut self, group: &GroupName, name: &ResourceName) {
         let is_owned = self.held.contains_key(group);
-        let Ok(unit) = self.unit(group, one) else { return };
-        if let Some(address) = unit.stray.take()
-            && unit.state.serves()
+        let Ok(resource) = self.unit(group, name) else { return };
+        if let Some(address) = resource.stray.take()
+            && resource.state.serves()
             && !is_owned
         {
-            self.effects.push(Effect::StrayAddress(id(group, one), address));
+            self.effects.push(Effect::StrayAddress(id(group, name), address));
         }
     }
 
-    pub(super) fn start(&mut self, clock: Clock, pair: &Pair, one: &ResourceName) -> Result<(), Refused> {
-        let unit = self.unit(&pair.group, one)?;
-        match unit.state {
+    pub(super) fn start(&mut self, clock: Clock, ownership: &Pair, name: &ResourceName) -> Result<(), Refused> {
+        let resource = self.unit(&ownership.group, name)?;
+        match resource.state {
             State::Online | State::Starting => return Ok(()),
             State::Offline => {}
             state => {
-                let text = format!("{}/{one} is {} here", pair.group, word(state));
+                let text = format!("cannot start {}/{name} while it is {}", ownership.group, word(state));
                 return Err(Refused::NotNow(text));
             }
         }
-        if let Some(holder) = self.former_holder(&pair.group, one) {
+        if let Some(holder) = self.former_holder(&ownership.group, name) {
             return Err(Refused::NotNow(format!(
-                "{holder}, which the file does not have any more, is still here"
+                "{holder} was removed or reconfigured, but has not stopped on this node yet"
             )));
         }
-        let is_open = self.open(clock, pair, false)?;
-        let unit = self.unit(&pair.group, one)?;
-        unit.state = State::Starting;
-        if unit.newcomer.as_ref().is_some_and(|newcomer| newcomer.waits(clock.boot)) {
-            self.touch(&pair.group);
+        let is_open = self.open(clock, ownership, false)?;
+        let resource = self.unit(&ownership.group, name)?;
+        resource.state = State::Starting;
+        if resource.newcomer.as_ref().is_some_and(|newcomer| newcomer.waits(clock.boot)) {
+            self.touch(&ownership.group);
             return Ok(());
         }
-        let unit = self.unit(&pair.group, one)?;
-        unit.text.clear();
+        let resource = self.unit(&ownership.group, name)?;
+        resource.text.clear();
         if is_open {
-            // A resource that is new in a group that runs has a gate as well.
-            if let Some((pair, until)) =
-                self.holder.refresh(clock.boot).into_iter().find(|(other, _)| other == pair)
+            // Write the gates before the start, because a resource that is new in a running group needs its gate too.
+            if let Some((ownership, until)) =
+                self.holder.refresh(clock.boot).into_iter().find(|(other, _)| other == ownership)
             {
-                let local = self.local_group(&pair.group)?;
+                let local = self.local_group(&ownership.group)?;
                 let (targets, up) = (local.targets(), local.addresses_up());
-                self.effects.push(Effect::Renew { group: pair.group, targets, up, until });
+                self.effects.push(Effect::Renew { group: ownership.group, targets, up, until });
             }
-            self.begin(&pair.group, one);
+            self.begin(&ownership.group, name);
         } else {
-            self.local_group(&pair.group)?.waiting.push(one.clone());
+            self.local_group(&ownership.group)?.waiting.push(name.clone());
         }
-        self.touch(&pair.group);
+        self.touch(&ownership.group);
         Ok(())
     }
 
-    /// The resource that runs here as an earlier file had it, and is the same thing.
-    fn former_holder(&self, group: &GroupName, one: &ResourceName) -> Option<ResourceId> {
-        let wanted = &self.groups.get(group)?.units.get(one)?.spec;
+    /// A resource of another group that controls the same disk or address, and may still run here with an earlier
+    /// configuration.
+    fn former_holder(&self, group: &GroupName, name: &ResourceName) -> Option<ResourceId> {
+        let wanted = &self.groups.get(group)?.units.get(name)?.spec;
         let holds =
-            |unit: &Unit| unit.next.is_some() && unit.state.may_run() && unit.spec.is_same_thing(wanted);
-        self.groups.iter().filter(|(name, _)| *name != group).find_map(|(name, local)| {
-            local.units.iter().find(|(_, unit)| holds(unit)).map(|(one, _)| id(name, one))
+            |resource: &Unit| resource.next.is_some() && resource.state.may_run() && resource.spec.is_same_thing(wanted);
+        self.groups.iter().filter(|(other, _)| *other != group).find_map(|(other, local)| {
+            local.units.iter().find(|(_, resource)| holds(resource)).map(|(former, _)| id(other, former))
         })
     }
 
-    pub(super) fn stop(&mut self, group: &GroupName, one: &ResourceName) -> Result<(), Refused> {
-        self.local_group(group)?.waiting.retain(|waiting| waiting != one);
-        let unit = self.unit(group, one)?;
-        match (unit.state, unit.call) {
+    pub(super) fn stop(&mut self, group: &GroupName, name: &ResourceName) -> Result<(), Refused> {
+        self.local_group(group)?.waiting.retain(|waiting| waiting != name);
+        let resource = self.unit(group, name)?;
+        match (resource.state, resource.call) {
             (State::Offline | State::Stopping, _) => return Ok(()),
             (State::StopFailed, Some(_)) => return Ok(()),
             (_, Some((call, _))) => self.effects.push(Effect::Cancel(call)),
             (_, None) => {}
         }
-        let unit = self.unit(group, one)?;
-        unit.state = State::Stopping;
-        unit.suspect = None;
-        unit.again = None;
-        self.effects.push(Effect::Watch(id(group, one), false));
-        self.call(group, one, Verb::Offline);
+        let resource = self.unit(group, name)?;
+        resource.state = State::Stopping;
+        resource.suspect = None;
+        resource.again = None;
+        self.effects.push(Effect::Watch(id(group, name), false));
+        self.call(group, name, Verb::Offline);
         self.touch(group);
         Ok(())
     }
 
-    /// Every resource of the group that knows roles becomes a primary, or a replica. One that has failed answers no
-    /// demotion: it is stopped, and is no primary then.
-    pub(super) fn turn(&mut self, pair: &Pair, verb: Verb) -> Result<(), Refused> {
+    /// Promotes or demotes every running resource of the group. A failed resource cannot respond to a demotion, so it
+    /// is stopped instead, which also ends its primary role.
+    pub(super) fn turn(&mut self, ownership: &Pair, verb: Verb) -> Result<(), Refused> {
         if verb == Verb::Demote {
             let failed =
-                |(_, unit): &(&ResourceName, &Unit)| unit.state == State::Failed && unit.call.is_none();
-            let failed = self.local_group(&pair.group)?.units.iter().filter(failed);
+                |(_, resource): &(&ResourceName, &Unit)| resource.state == State::Failed && resource.call.is_none();
+            let failed = self.local_group(&ownership.group)?.units.iter().filter(failed);
             let failed: Vec<ResourceName> = failed.map(|(name, _)| name.clone()).collect();
-            failed.iter().try_for_each(|one| self.stop(&pair.group, one))?;
+            failed.iter().try_for_each(|failed_name| self.stop(&ownership.group, failed_name))?;
         }
-        let local = self.local_group(&pair.group)?;
-        let runs = |unit: &&Unit| unit.state.serves();
-        if verb == Verb::Promote && !local.units.values().all(|unit| runs(&unit)) {
-            return Err(Refused::NotNow(format!("not all of {} is online here", pair.group)));
+        let local = self.local_group(&ownership.group)?;
+        let runs = |resource: &&Unit| resource.state.serves();
+        if verb == Verb::Promote && !local.units.values().all(|resource| runs(&resource)) {
+            return Err(Refused::NotNow(format!("cannot promote {} until it is fully online", ownership.group)));
         }
-        let free = local.units.iter().filter(|(_, unit)| unit.state.serves() && unit.call.is_none());
+        let free = local.units.iter().filter(|(_, resource)| resource.state.serves() && resource.call.is_none());
         let all: Vec<ResourceName> = free.map(|(name, _)| name.clone()).collect();
         if all.is_empty() {
             return Ok(());
         }
-        for one in all {
-            self.call(&pair.group, &one, verb);
+        for name in all {
+            self.call(&ownership.group, &name, verb);
         }
-        // That it is at it is news: without it the leader would choose again.
-        self.touch(&pair.group);
+        // Report that the role change is in progress. Otherwise the leader would choose a primary again.
+        self.touch(&ownership.group);
         Ok(())
     }
 
-    /// Asks the monitor of a resource for something.
-    pub(super) fn call(&mut self, group: &GroupName, one: &ResourceName, verb: Verb) {
+    /// Sends a call to the resource's monitor. A start is preceded by its start note.
+    pub(super) fn call(&mut self, group: &GroupName, name: &ResourceName, verb: Verb) {
         if verb == Verb::Online {
-            self.note_start(group, one);
+            self.note_start(group, name);
         }
-        let Some(unit) = self.groups.get_mut(group).and_then(|local| local.units.get_mut(one)) else {
+        let Some(resource) = self.groups.get_mut(group).and_then(|local| local.units.get_mut(name)) else {
             return;
         };
         self.last_call += 1;
         let call = self.last_call;
-        unit.call = Some((call, verb));
-        let within = within(&unit.spec, verb);
-        let id = id(group, one);
+        resource.call = Some((call, verb));
+        let timeout = within(&resource.spec, verb);
+        let id = id(group, name);
         self.calls.insert(call, (id.clone(), verb));
-        if let Some(reason) = unit.stop_reason.take_if(|_| verb == Verb::Online) {
+        if let Some(reason) = resource.stop_reason.take_if(|_| verb == Verb::Online) {
             self.effects.push(Effect::Notify(Notice::Restarting(id.clone(), reason)));
         }
         let mut arguments = BTreeMap::new();
-        // Whoever asks the network whether somebody else has an address need not, where it was ours until now.
-        if verb == Verb::Online && (unit.has_run || self.following.contains(group)) {
+        // The check for an address conflict on the network is unnecessary if this node held the address until now.
+        if verb == Verb::Online && (resource.has_run || self.following.contains(group)) {
             arguments.insert("skip-probe".to_owned(), "true".to_owned());
         }
-        self.effects.push(Effect::Call { call, id, verb, within, arguments });
+        self.effects.push(Effect::Call { call, id, verb, within: timeout, arguments });
     }
 
-    /// An agent says how well its resource would do as the primary here; nothing: not at all.
+    /// Records the promotion score that a resource agent has set. `None` means that the resource cannot be promoted.
     pub fn scored(&mut self, id: &ResourceId, score: Option<i64>) {
-        if let Ok(unit) = self.unit(&id.group, &id.resource)
-            && unit.score != score
+        if let Ok(resource) = self.unit(&id.group, &id.resource)
+            && resource.score != score
         {
-            unit.score = score;
+            resource.score = score;
             self.touch(&id.group);
         }
     }
 
-    /// Somebody wants a resource to be taken for failed.
+    /// Marks a resource as failed at an administrator's request.
     ///
     /// # Errors
-    /// It does not run here.
+    /// Fails if the resource is not running on this node.
     pub fn fail_on_demand(&mut self, clock: Clock, id: &ResourceId, why: String) -> Result<(), Refused> {
         self.running(id)?;
         self.fail(clock, &id.group, &id.resource, false, why);
@@ -204,105 +205,105 @@ impl Runner {
         Ok(())
     }
 
-    /// Somebody wants a resource to be stopped and started where it is.
+    /// Requests a restart of a resource on this node. It is reported as changed, so the leader stops and starts it.
     ///
     /// # Errors
-    /// It does not run here.
+    /// Fails if the resource is not running on this node.
     pub fn restart(&mut self, id: &ResourceId) -> Result<(), Refused> {
-        let unit = self.running(id)?;
-        unit.state = State::Changed;
-        unit.note_stop_reason("an administrator requested it");
+        let resource = self.running(id)?;
+        resource.state = State::Changed;
+        resource.note_stop_reason("an administrator requested the restart");
         self.touch(&id.group);
         Ok(())
     }
 
     fn running(&mut self, id: &ResourceId) -> Result<&mut Unit, Refused> {
-        let unit = self.unit(&id.group, &id.resource)?;
-        match unit.state.serves() {
-            true => Ok(unit),
-            false => Err(Refused::NotNow(format!("{id} is {} here", word(unit.state)))),
+        let resource = self.unit(&id.group, &id.resource)?;
+        match resource.state.serves() {
+            true => Ok(resource),
+            false => Err(Refused::NotNow(format!("{id} is {} on this node", word(resource.state)))),
         }
     }
 
-    /// A monitor has answered.
+    /// Processes the result of an [`Effect::Call`].
     pub fn outcome(&mut self, clock: Clock, call: u64, outcome: &Outcome) {
         let Some((id, verb)) = self.calls.remove(&call) else { return };
-        let (group, one) = (&id.group, &id.resource);
-        let Ok(unit) = self.unit(group, one) else { return };
-        // Cut short, and something else has been asked since.
-        if unit.call != Some((call, verb)) {
+        let (group, name) = (&id.group, &id.resource);
+        let Ok(resource) = self.unit(group, name) else { return };
+        // The call was cancelled, or superseded by a later one.
+        if resource.call != Some((call, verb)) {
             return;
         }
-        unit.call = None;
+        resource.call = None;
         match verb {
-            Verb::Probe if unit.state == State::Starting => self.proven(clock, group, one, outcome),
+            Verb::Probe if resource.state == State::Starting => self.proven(clock, group, name, outcome),
             Verb::Probe => {
-                self.probed(clock, group, one, outcome);
-                self.tell_of_stray(group, one);
+                self.probed(clock, group, name, outcome);
+                self.tell_of_stray(group, name);
             }
             Verb::Online if outcome.is_good() => {
-                unit.begin_probation(clock.boot);
-                self.is_online(group, one, None, outcome);
+                resource.begin_probation(clock.boot);
+                self.is_online(group, name, None, outcome);
             }
-            Verb::Online => self.suspect(clock, group, one, true, outcome),
-            Verb::Validate => self.validated(clock, group, one, outcome),
-            Verb::Offline if stopped(outcome) => self.is_offline(group, one),
-            Verb::Offline => self.call(group, one, Verb::Terminate),
-            Verb::Terminate if stopped(outcome) => self.is_offline(group, one),
+            Verb::Online => self.suspect(clock, group, name, true, outcome),
+            Verb::Validate => self.validated(clock, group, name, outcome),
+            Verb::Offline if stopped(outcome) => self.is_offline(group, name),
+            Verb::Offline => self.call(group, name, Verb::Terminate),
+            Verb::Terminate if stopped(outcome) => self.is_offline(group, name),
             Verb::Terminate => {
-                unit.state = State::StopFailed;
-                unit.text = outcome_text(outcome);
-                unit.again = Some(clock.boot.plus(AGAIN));
+                resource.state = State::StopFailed;
+                resource.text = outcome_text(outcome);
+                resource.again = Some(clock.boot.plus(AGAIN));
             }
-            Verb::Promote | Verb::Demote => self.turned(clock, group, one, verb, outcome),
+            Verb::Promote | Verb::Demote => self.turned(clock, group, name, verb, outcome),
             _ => {}
         }
-        if let Ok(unit) = self.unit(group, one)
-            && std::mem::take(&mut unit.look_again)
-            && unit.state.serves()
-            && unit.call.is_none()
+        if let Ok(resource) = self.unit(group, name)
+            && std::mem::take(&mut resource.look_again)
+            && resource.state.serves()
+            && resource.call.is_none()
         {
-            self.call(group, one, Verb::Probe);
+            self.call(group, name, Verb::Probe);
         }
         self.touch(group);
         self.after(group);
     }
 
-    /// A monitor has noticed something.
+    /// Processes a state change that a monitor detected outside a call, such as a failed health check.
     pub fn noticed(&mut self, clock: Clock, id: &ResourceId, outcome: &Outcome) {
-        // What ended with its lease did not fail.
+        // Check the lease first: a resource that stopped because its lease expired has not failed.
         self.expire(clock);
-        let (group, one, is_leaving) = (&id.group, &id.resource, self.leaving);
-        let Ok(unit) = self.unit(group, one) else { return };
-        // While something is being done, its outcome says more; but it may say nothing of this.
-        if unit.call.is_some() {
-            unit.look_again |= !outcome.is_good();
+        let (group, name, is_leaving) = (&id.group, &id.resource, self.leaving);
+        let Ok(resource) = self.unit(group, name) else { return };
+        // The result of a call in progress takes precedence. It may not cover this event, so probe again afterwards.
+        if resource.call.is_some() {
+            resource.look_again |= !outcome.is_good();
             return;
         }
-        if unit.state.serves() && !outcome.is_good() {
-            unit.fail_probation(clock.boot);
+        if resource.state.serves() && !outcome.is_good() {
+            resource.fail_probation(clock.boot);
         }
-        match (unit.state, outcome.verdict) {
+        match (resource.state, outcome.verdict) {
             (State::Online | State::Changed, Verdict::Running { role }) => {
                 let local = self.groups.get_mut(group);
                 if let Some(local) = local.filter(|_| role != Role::Started) {
                     local.primary = role == Role::Primary;
                 }
             }
-            // A machine that shuts down ends its services and this daemon at the same time.
+            // During a system shutdown, services and this daemon are stopped at the same time.
             (State::Online | State::Changed, Verdict::NotRunning) if is_leaving => {
-                unit.note_stop_reason("it exited while the daemon was shutting down");
+                resource.note_stop_reason("the resource exited while the daemon was shutting down");
                 self.effects.push(Effect::Watch(id.clone(), false));
-                self.is_offline(group, one);
+                self.is_offline(group, name);
             }
             (State::Online | State::Changed, Verdict::NotRunning) => {
-                self.fail(clock, group, one, false, "it does not run any more".to_owned());
+                self.fail(clock, group, name, false, "the resource is no longer running".to_owned());
             }
             (State::Online | State::Changed, Verdict::Failed { .. }) => {
-                self.suspect(clock, group, one, false, outcome);
+                self.suspect(clock, group, name, false, outcome);
             }
             (State::Offline | State::Unknown | State::StopFailed, _) => {
-                self.probed(clock, group, one, outcome);
+                self.probed(clock, group, name, outcome);
             }
             _ => return,
         }
@@ -310,102 +311,102 @@ impl Runner {
         self.after(group);
     }
 
-    /// What could not be stopped is ended once more: what stood in the way may be gone. The monitor may have
-    /// died of it, or somebody has mended it.
+    /// Retries the termination of resources that could not be stopped. The cause may be gone: for example, the monitor
+    /// crashed during the stop, or an administrator has fixed the problem.
     pub(super) fn try_again(&mut self, clock: Clock) {
         let mut due = Vec::new();
         for (group, local) in &mut self.groups {
-            for (one, unit) in &mut local.units {
-                if unit.call.is_none() && unit.again.is_some_and(|again| again <= clock.boot) {
-                    unit.again = Some(clock.boot.plus(AGAIN));
-                    due.push((group.clone(), one.clone()));
+            for (name, resource) in &mut local.units {
+                if resource.call.is_none() && resource.again.is_some_and(|again| again <= clock.boot) {
+                    resource.again = Some(clock.boot.plus(AGAIN));
+                    due.push((group.clone(), name.clone()));
                 }
             }
         }
-        for (group, one) in due {
-            self.call(&group, &one, Verb::Terminate);
+        for (group, name) in due {
+            self.call(&group, &name, Verb::Terminate);
         }
     }
 
-    /// What a look at a resource has found of which nothing, or nothing good, was known.
-    fn probed(&mut self, clock: Clock, group: &GroupName, one: &ResourceName, outcome: &Outcome) {
-        if self.is_look_at_obstacle(clock, group, one, outcome) {
+    /// Updates the state of a resource from the result of a probe.
+    fn probed(&mut self, clock: Clock, group: &GroupName, name: &ResourceName, outcome: &Outcome) {
+        if self.is_look_at_obstacle(clock, group, name, outcome) {
             return;
         }
-        if outcome.is_good() && self.former_holder(group, one).is_some() {
-            // Found is what that one has, and is about to end.
-            self.is_offline(group, one);
+        if outcome.is_good() && self.former_holder(group, name).is_some() {
+            // The probe found the disk or address of the former resource, which is about to be stopped.
+            self.is_offline(group, name);
             return;
         }
-        let Ok(unit) = self.unit(group, one) else { return };
+        let Ok(resource) = self.unit(group, name) else { return };
         match outcome.verdict {
-            Verdict::Running { .. } | Verdict::Done if unit.state == State::StopFailed => {}
-            Verdict::Running { role } => self.is_online(group, one, Some(role), outcome),
-            Verdict::Done => self.is_online(group, one, None, outcome),
-            Verdict::NotRunning if unit.state.serves() => {
-                self.fail(clock, group, one, false, "it does not run any more".to_owned());
+            Verdict::Running { .. } | Verdict::Done if resource.state == State::StopFailed => {}
+            Verdict::Running { role } => self.is_online(group, name, Some(role), outcome),
+            Verdict::Done => self.is_online(group, name, None, outcome),
+            Verdict::NotRunning if resource.state.serves() => {
+                self.fail(clock, group, name, false, "the resource is no longer running".to_owned());
             }
             Verdict::NotRunning => {
-                if unit.state == State::Unknown && unit.has_note {
-                    self.effects.push(Effect::Notify(Notice::StoppedWithoutDaemon(id(group, one))));
+                if resource.state == State::Unknown && resource.has_note {
+                    self.effects.push(Effect::Notify(Notice::StoppedWithoutDaemon(id(group, name))));
                 }
-                self.is_offline(group, one);
+                self.is_offline(group, name);
             }
-            // What cannot be there at all does not run, unless it was started.
-            Verdict::Failed { failure } if failure.is_permanent_here() && !unit.has_note => {
-                self.is_offline(group, one);
-                self.refused(clock, group, one, outcome);
+            // A resource that cannot run on this node at all counts as stopped, unless it has a start note.
+            Verdict::Failed { failure } if failure.is_permanent_here() && !resource.has_note => {
+                self.is_offline(group, name);
+                self.refused(clock, group, name, outcome);
             }
-            Verdict::Failed { .. } if unit.state == State::StopFailed => {}
+            Verdict::Failed { .. } if resource.state == State::StopFailed => {}
             Verdict::Failed { .. } => {
-                unit.state = State::Failed;
-                unit.text = outcome_text(outcome);
+                resource.state = State::Failed;
+                resource.text = outcome_text(outcome);
             }
         }
     }
 
-    fn is_online(&mut self, group: &GroupName, one: &ResourceName, role: Option<Role>, outcome: &Outcome) {
+    fn is_online(&mut self, group: &GroupName, name: &ResourceName, role: Option<Role>, outcome: &Outcome) {
         let Some(local) = self.groups.get_mut(group) else { return };
         if role == Some(Role::Primary) {
             local.primary = true;
         }
-        let Some(unit) = local.units.get_mut(one) else { return };
-        unit.state = match &unit.next {
-            Some(Some(next)) if !next.runs_like(&unit.spec) => State::Changed,
+        let Some(resource) = local.units.get_mut(name) else { return };
+        resource.state = match &resource.next {
+            Some(Some(next)) if !next.runs_like(&resource.spec) => State::Changed,
             _ => State::Online,
         };
-        // What its type said of it, such as whether its disk is reserved.
-        unit.text = outcome.text.chars().take(REASON_MAX).collect();
-        unit.again = None;
-        unit.has_run = true;
-        unit.unproven = false;
-        unit.newcomer = None;
-        unit.is_added = false;
-        unit.forget_obstacle();
-        let has_note = unit.has_note;
-        self.effects.push(Effect::Watch(id(group, one), true));
+        // Keep the status text from the resource type, such as whether the disk is reserved.
+        resource.text = outcome.text.chars().take(REASON_MAX).collect();
+        resource.again = None;
+        resource.has_run = true;
+        resource.unproven = false;
+        resource.newcomer = None;
+        resource.is_added = false;
+        resource.forget_obstacle();
+        let has_note = resource.has_note;
+        self.effects.push(Effect::Watch(id(group, name), true));
         if !has_note {
-            self.note_start(group, one);
+            self.note_start(group, name);
         }
     }
 
-    fn is_offline(&mut self, group: &GroupName, one: &ResourceName) {
-        self.note_end(group, one);
+    fn is_offline(&mut self, group: &GroupName, name: &ResourceName) {
+        self.note_end(group, name);
         let gates = self.written_gates(group);
         let Some(local) = self.groups.get_mut(group) else { return };
-        let runs_on = local.runs_without(one);
-        let Some(unit) = local.units.get_mut(one) else { return };
-        unit.state = State::Offline;
-        unit.again = None;
-        unit.keeps_gate = false;
-        match &unit.obstacle {
-            Some(known) => known.cause.text().clone_into(&mut unit.text),
-            // Why a resource waits to be started is told until it is.
-            None if unit.newcomer.is_some() => {}
-            None => unit.text.clear(),
+        let group_is_running = local.runs_without(name);
+        let Some(resource) = local.units.get_mut(name) else { return };
+        resource.state = State::Offline;
+        resource.again = None;
+        resource.keeps_gate = false;
+        match &resource.obstacle {
+            Some(known) => known.cause.text().clone_into(&mut resource.text),
+            // Keep reporting why the start is delayed until the resource is started.
+            None if resource.newcomer.is_some() => {}
+            None => resource.text.clear(),
         }
-        if settle(group, unit, &mut self.effects) {
-            unit.newcomer = runs_on.then(Newcomer::default);
+        if settle(group, resource, &mut self.effects) {
+            resource.newcomer = group_is_running.then(Newcomer::default);
         }
         if !local.may_run() {
             local.primary = false;
@@ -414,51 +415,51 @@ impl Runner {
         self.remove_unused_gates(group, gates);
     }
 
-    /// A resource failed.
+    /// Marks a resource as failed, disables its health checks, and records the failure.
     pub(super) fn fail(
         &mut self,
         clock: Clock,
         group: &GroupName,
-        one: &ResourceName,
+        name: &ResourceName,
         at_start: bool,
         reason: String,
     ) {
         let Some(local) = self.groups.get_mut(group) else { return };
-        let Some(unit) = local.units.get_mut(one) else { return };
-        unit.state = State::Failed;
-        unit.text.clone_from(&reason);
-        unit.note_stop_reason(&format!("it failed: {reason}"));
-        let reason = match unit.newcomer.as_mut() {
+        let Some(resource) = local.units.get_mut(name) else { return };
+        resource.state = State::Failed;
+        resource.text.clone_from(&reason);
+        resource.note_stop_reason(&format!("a failure was detected ({reason})"));
+        let reason = match resource.newcomer.as_mut() {
             Some(newcomer) => {
                 newcomer.failed(clock.boot);
                 reason_of_newcomer(&reason)
             }
             None => reason,
         };
-        let failure = FailureSeen { resource: one.clone(), at: clock.wall, at_start, reason };
+        let failure = FailureSeen { resource: name.clone(), at: clock.wall, at_start, reason };
         local.failures.push(failure.clone());
-        self.effects.push(Effect::Watch(id(group, one), false));
+        self.effects.push(Effect::Watch(id(group, name), false));
         self.effects.push(Effect::Record(group.clone(), failure));
     }
 
-    fn turned(&mut self, clock: Clock, group: &GroupName, one: &ResourceName, verb: Verb, outcome: &Outcome) {
-        let unable =
+    fn turned(&mut self, clock: Clock, group: &GroupName, name: &ResourceName, verb: Verb, outcome: &Outcome) {
+        let is_unsupported =
             matches!(outcome.verdict, Verdict::Failed { failure: resource_api::Failure::Unimplemented });
-        if !outcome.is_good() && !unable {
-            self.fail(clock, group, one, false, outcome_text(outcome));
+        if !outcome.is_good() && !is_unsupported {
+            self.fail(clock, group, name, false, outcome_text(outcome));
             return;
         }
         let Some(local) = self.groups.get_mut(group) else { return };
-        let is_over =
-            local.units.values().all(|unit| !matches!(unit.call, Some((_, other)) if other == verb));
-        if is_over && local.units.values().all(|unit| unit.state.serves()) {
+        let is_finished =
+            local.units.values().all(|resource| !matches!(resource.call, Some((_, other)) if other == verb));
+        if is_finished && local.units.values().all(|resource| resource.state.serves()) {
             local.primary = verb == Verb::Promote;
-        } else if verb == Verb::Demote && is_over {
+        } else if verb == Verb::Demote && is_finished {
             local.primary = false;
         }
     }
 
-    /// A group that is being closed goes on being closed.
+    /// Continues stopping a group that is closing or was removed from the configuration.
     fn after(&mut self, group: &GroupName) {
         let Some(local) = self.groups.get(group) else { return };
         if local.opened.is_some_and(|opened| opened.phase == Phase::Closing) {
@@ -468,9 +469,9 @@ impl Runner {
         }
     }
 
-    pub(super) fn unit(&mut self, group: &GroupName, one: &ResourceName) -> Result<&mut Unit, Refused> {
-        let unknown = || Refused::Unknown(format!("{group}/{one}"));
-        self.groups.get_mut(group).and_then(|local| local.units.get_mut(one)).ok_or_else(unknown)
+    pub(super) fn unit(&mut self, group: &GroupName, name: &ResourceName) -> Result<&mut Unit, Refused> {
+        let unknown = || Refused::Unknown(format!("{group}/{name}"));
+        self.groups.get_mut(group).and_then(|local| local.units.get_mut(name)).ok_or_else(unknown)
     }
 }
 
@@ -487,10 +488,10 @@ pub(super) fn outcome_text(outcome: &Outcome) -> String {
 }
 
 fn within(spec: &ResourceSpec, verb: Verb) -> Duration {
-    let said = |ms: Option<u64>, usual| ms.map_or(usual, Duration::from_millis);
+    let configured = |ms: Option<u64>, default| ms.map_or(default, Duration::from_millis);
     match verb {
-        Verb::Online | Verb::Promote => said(spec.policy.online_within_ms, ONLINE_WITHIN),
-        Verb::Offline | Verb::Demote => said(spec.policy.offline_within_ms, OFFLINE_WITHIN),
+        Verb::Online | Verb::Promote => configured(spec.policy.online_within_ms, ONLINE_WITHIN),
+        Verb::Offline | Verb::Demote => configured(spec.policy.offline_within_ms, OFFLINE_WITHIN),
         Verb::Terminate => TERMINATE_WITHIN,
         Verb::Validate => VALIDATE_WITHIN,
         _ => Duration::from_millis(Checks::default().is_alive_deadline_ms),

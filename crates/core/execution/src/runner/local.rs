@@ -1,4 +1,4 @@
-//! One group on this node.
+//! The state of one group and its resources on this node.
 
 use crate::order::{CopyReport, FailureSeen, ResourceReport};
 use crate::protection::{GateOf, gate_of, is_gated};
@@ -13,26 +13,26 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// A group, as far as it is here.
+/// The state of a group on this node.
 #[derive(Debug)]
 pub(super) struct Local {
     pub(super) name: GroupName,
-    /// As the file has it; nothing: it has it no more, and what runs is stopped.
+    /// The group's configuration. `None` if the group was removed, in which case its resources are stopped.
     pub(super) spec: Option<GroupSpec>,
     pub(super) opened: Option<Opened>,
     pub(super) units: BTreeMap<ResourceName, Unit>,
-    /// To be started as soon as the gates are open.
+    /// The resources to start as soon as the gates are open.
     pub(super) waiting: Vec<ResourceName>,
     pub(super) primary: bool,
-    /// Not in the database yet.
+    /// The failures that are not in the database yet.
     pub(super) failures: Vec<FailureSeen>,
-    /// The report's number at its last change.
+    /// The report number of the group's last change.
     pub(super) changed: u64,
-    /// Its resources have changed since the monitors were given the order in which to stop them.
+    /// The resources have changed since the monitors received the stop order.
     pub(super) is_stop_order_outdated: bool,
 }
 
-/// An ownership that is open here: it may have effects.
+/// An ownership that is open on this node, and so may have effects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Opened {
     pub(super) generation: Generation,
@@ -41,59 +41,59 @@ pub(super) struct Opened {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Its gates are being opened.
+    /// The gates are being opened.
     Opening,
-    /// They are open.
+    /// The gates are open.
     Open,
-    /// It is stopped and closed, whatever is ordered.
+    /// The group is being stopped and closed, regardless of orders.
     Closing,
 }
 
-/// A resource.
+/// The state of a resource on this node.
 #[derive(Debug)]
 pub(super) struct Unit {
-    /// As its monitor knows it.
+    /// The configuration that is registered with the monitor.
     pub(super) spec: ResourceSpec,
-    /// As the file has it now, where that is another; `None` inside: not at all.
+    /// A pending change of the configuration. `Some(None)` means that the resource was removed.
     pub(super) next: Option<Option<ResourceSpec>>,
     pub(super) state: State,
     pub(super) text: String,
-    /// What its monitor is asked just now.
+    /// The id and operation of the monitor call in progress.
     pub(super) call: Option<(u64, Verb)>,
-    /// Something was noticed while it was asked for something else: it is looked at afterwards.
+    /// The monitor reported a problem during a call, so the resource is probed after that call.
     pub(super) look_again: bool,
-    /// How well it would do as the primary here, as it rates itself.
+    /// The promotion score that the resource agent has set.
     pub(super) score: Option<i64>,
-    /// It has run in this ownership.
+    /// The resource has run in the current ownership.
     pub(super) has_run: bool,
-    /// When it is ended once more, although nobody asks.
+    /// When a failed termination is retried. The retry needs no order.
     pub(super) again: Option<Moment>,
-    /// Its parameters are new here, or were refused: it is looked at before it is started.
+    /// The parameters are new on this node or were rejected, so the resource is probed before it is started.
     pub(super) unproven: bool,
-    /// A start was called since this machine booted, and no end was confirmed since.
+    /// The resource was started or found running since boot, and has not been confirmed stopped since.
     pub(super) has_note: bool,
-    /// It failed, and the cause is being looked for.
+    /// A failure for which validation is checking whether the cause is external.
     pub(super) suspect: Option<Suspect>,
-    /// Why it cannot run here.
+    /// The reason why the resource cannot run on this node.
     pub(super) obstacle: Option<Obstacle>,
-    /// It is new in a group that runs.
+    /// The retry state, if the resource is new in a running group.
     pub(super) newcomer: Option<Newcomer>,
-    /// It was a newcomer until its start, and becomes one again if it fails before this moment.
+    /// The resource was a newcomer until it started, and becomes one again if it fails before this time.
     pub(super) probation: Option<(Newcomer, Moment)>,
-    /// It was added to a running group and has not run yet, so no running resource uses it.
+    /// The resource was added to a running group and has not run yet, so no running resource uses it.
     pub(super) is_added: bool,
-    /// It had a gate while it was running. That gate is renewed until the resource stops, even if the configuration no
-    /// longer asks for one: otherwise it would close.
+    /// The resource had a gate while it was running. That gate is renewed until the resource stops, even if the
+    /// configuration no longer requires one, because it would otherwise close.
     pub(super) keeps_gate: bool,
-    /// Why it was stopped, until it is started again in this ownership.
+    /// Why the resource was stopped, until it is started again in this ownership.
     pub(super) stop_reason: Option<String>,
-    /// The disks and addresses of its group that come before it although the file does not say so.
+    /// The disks and addresses of the group on which the resource implicitly depends.
     pub(super) after: Vec<ResourceName>,
-    /// It is being looked at because this address of it is here, although nothing of it runs.
+    /// The resource is being probed because this address is present on the node although the resource is offline.
     pub(super) stray: Option<IpAddr>,
     /// The interfaces that were down when this address was last validated on a standby.
     pub(super) links_down: Vec<String>,
-    /// For how long the last obstacle that its type could not judge kept it away.
+    /// The last delay after which an obstacle that cannot be verified became unconfirmed.
     pub(super) pause: Option<Duration>,
 }
 
@@ -136,14 +136,14 @@ impl Unit {
         }
     }
 
-    /// What its monitor is told.
+    /// The description of the resource that is sent to its monitor.
     pub(super) fn instance(&self, group: &GroupName) -> Instance {
         let ResourceSpec { name, kind, policy, parameters, .. } = &self.spec;
-        let usual = Checks::default();
+        let defaults = Checks::default();
         let checks = Checks {
-            looks_alive_ms: policy.looks_alive_ms.unwrap_or(usual.looks_alive_ms),
-            is_alive_ms: policy.is_alive_ms.unwrap_or(usual.is_alive_ms),
-            ..usual
+            looks_alive_ms: policy.looks_alive_ms.unwrap_or(defaults.looks_alive_ms),
+            is_alive_ms: policy.is_alive_ms.unwrap_or(defaults.is_alive_ms),
+            ..defaults
         };
         let id = ResourceId { group: group.clone(), resource: name.clone() };
         Instance {
@@ -161,7 +161,7 @@ impl Local {
         Self { spec: Some(spec.clone()), ..Self::removed(spec.name) }
     }
 
-    /// One that the file has no more.
+    /// Creates a group that is no longer in the cluster configuration.
     pub(super) fn removed(name: GroupName) -> Self {
         Self {
             name,
@@ -181,26 +181,26 @@ impl Local {
     }
 
     pub(super) fn may_run(&self) -> bool {
-        self.units.values().any(|unit| unit.state.may_run())
+        self.units.values().any(|resource| resource.state.may_run())
     }
 
-    /// How well it would do as the primary: as well as the worst of those that rate themselves.
+    /// The instance's promotion score: the lowest score among its running resources that have one.
     fn promotion(&self) -> Option<i32> {
-        let scores = self.units.values().filter(|unit| unit.state.serves()).filter_map(|unit| unit.score);
+        let scores = self.units.values().filter(|resource| resource.state.serves()).filter_map(|resource| resource.score);
         let worst = scores.min()?;
         Some(i32::try_from(worst.clamp(i64::from(i32::MIN), i64::from(i32::MAX))).unwrap_or(0))
     }
 
-    /// Everything that its gates are in front of.
+    /// The targets of all of the group's gates.
     pub(super) fn targets(&self) -> Vec<Target> {
-        let gated = self.units.values().filter(|unit| unit.has_gate());
-        gated.filter_map(|unit| target(&self.name, &unit.spec)).collect()
+        let gated = self.units.values().filter(|resource| resource.has_gate());
+        gated.filter_map(|resource| target(&self.name, &resource.spec)).collect()
     }
 
-    /// The addresses that are up and stay: online, and nothing is asked of their monitor.
+    /// The gated addresses that are online and have no monitor call in progress, and so are not being removed.
     pub(super) fn addresses_up(&self) -> Vec<IpAddr> {
-        let stays = |unit: &&Unit| unit.has_gate() && unit.state.serves() && unit.call.is_none();
-        let targets = self.units.values().filter(stays).filter_map(|unit| target(&self.name, &unit.spec));
+        let stays = |resource: &&Unit| resource.has_gate() && resource.state.serves() && resource.call.is_none();
+        let targets = self.units.values().filter(stays).filter_map(|resource| target(&self.name, &resource.spec));
         let address = |target| match target {
             Target::Address(address) => Some(address),
             Target::Processes(_) | Target::Unit(_) => None,
@@ -208,28 +208,28 @@ impl Local {
         targets.filter_map(address).collect()
     }
 
-    /// Whether `one` is stopped before `other`: it needs it, or comes after it without a word of the file.
-    fn needs(one: &Unit, other: &ResourceName) -> bool {
-        one.after.contains(other) || one.spec.depends_on.iter().any(|any| any.names().contains(other))
+    /// Whether `resource` depends on `other`, explicitly or implicitly, and so must be stopped before it.
+    fn needs(resource: &Unit, other: &ResourceName) -> bool {
+        resource.after.contains(other) || resource.spec.depends_on.iter().any(|any| any.names().contains(other))
     }
 
-    /// What runs, is not being stopped, and is needed by nothing that runs.
+    /// The resources that can be stopped now: they may be running, are not stopping, and have no running dependent.
     pub(super) fn next_to_stop(&self) -> Vec<ResourceName> {
         let is_needed = |name: &ResourceName| {
-            self.units.iter().any(|(other, unit)| {
+            self.units.iter().any(|(other, resource)| {
                 other != name
-                    && unit.state.may_run()
-                    && unit.state != State::StopFailed
-                    && Self::needs(unit, name)
+                    && resource.state.may_run()
+                    && resource.state != State::StopFailed
+                    && Self::needs(resource, name)
             })
         };
-        let stops =
-            |unit: &Unit| unit.state.may_run() && !matches!(unit.state, State::Stopping | State::StopFailed);
-        let next = self.units.iter().filter(|(name, unit)| stops(unit) && !is_needed(name));
+        let can_stop =
+            |resource: &Unit| resource.state.may_run() && !matches!(resource.state, State::Stopping | State::StopFailed);
+        let next = self.units.iter().filter(|(name, resource)| can_stop(resource) && !is_needed(name));
         next.map(|(name, _)| name.clone()).collect()
     }
 
-    /// In which order its resources are stopped: those of one list at the same time.
+    /// The order in which the resources are stopped. The resources of one inner list are stopped in parallel.
     pub(super) fn stops(&self) -> Vec<Vec<ResourceName>> {
         let mut left: Vec<&ResourceName> = self.units.keys().collect();
         let mut order = Vec::new();
@@ -238,7 +238,7 @@ impl Local {
                 left.iter().any(|other| **other != *name && Self::needs(&self.units[*other], name))
             };
             let (first, rest): (Vec<_>, Vec<_>) = left.iter().partition(|name| !needed(name));
-            // A circle, which the planner breaks somewhere: all of it at once.
+            // A dependency cycle, which the planner breaks at some point. Stop the remaining resources in parallel.
             let (first, rest) = if first.is_empty() { (rest, Vec::new()) } else { (first, rest) };
             order.push(first.into_iter().cloned().collect());
             left = rest;
@@ -246,36 +246,36 @@ impl Local {
         order
     }
 
-    /// Its gate did not open: what was to be started was not.
+    /// Resets failed resources to offline after the gate could not be opened, because they were never started.
     pub(super) fn settle_failed_starts(&mut self) {
-        for unit in self.units.values_mut() {
-            if unit.state == State::Failed && unit.call.is_none() {
-                unit.state = State::Offline;
+        for resource in self.units.values_mut() {
+            if resource.state == State::Failed && resource.call.is_none() {
+                resource.state = State::Offline;
             }
         }
     }
 
     pub(super) fn report(&self) -> CopyReport {
-        let shown =
-            self.units.iter().filter(|(_, unit)| unit.state != State::Offline || !unit.text.is_empty());
-        let one = |(name, unit): (&ResourceName, &Unit)| {
-            let state = if self.recovers_locally(unit) { State::Starting } else { unit.state };
-            (name.clone(), ResourceReport { state, text: unit.text.clone() })
+        let reported =
+            self.units.iter().filter(|(_, resource)| resource.state != State::Offline || !resource.text.is_empty());
+        let to_report = |(name, resource): (&ResourceName, &Unit)| {
+            let state = if self.recovers_locally(resource) { State::Starting } else { resource.state };
+            (name.clone(), ResourceReport { state, text: resource.text.clone() })
         };
-        let added = self.units.iter().filter(|(_, unit)| unit.is_added && self.opened.is_some());
+        let added = self.units.iter().filter(|(_, resource)| resource.is_added && self.opened.is_some());
         CopyReport {
             open: self.opened.map(|opened| opened.generation),
             primary: self.primary,
-            promoting: self.units.values().any(|unit| matches!(unit.call, Some((_, Verb::Promote)))),
+            promoting: self.units.values().any(|resource| matches!(resource.call, Some((_, Verb::Promote)))),
             promotion: self.promotion(),
-            resources: shown.map(one).collect(),
+            resources: reported.map(to_report).collect(),
             failures: self.failures.clone(),
             added: added.map(|(name, _)| name.clone()).collect(),
         }
     }
 }
 
-/// What a gate for a resource is in front of: its address, where it is one, and else its processes.
+/// The gate target of a resource: its address if it is a virtual IP, otherwise its processes or its systemd unit.
 pub(crate) fn target(group: &GroupName, spec: &ResourceSpec) -> Option<Target> {
     let parameter = match (gate_of(&spec.kind), spec.kind.as_str()) {
         (GateOf::Address, "ip-address") => "address",
@@ -295,7 +295,7 @@ pub(crate) fn target(group: &GroupName, spec: &ResourceSpec) -> Option<Target> {
     address.parse::<IpAddr>().ok().map(Target::Address)
 }
 
-/// A state, for messages.
+/// Describes a state for messages of the form "the resource is ...".
 pub(super) fn word(state: State) -> &'static str {
     match state {
         State::Offline => "offline",
@@ -303,7 +303,7 @@ pub(super) fn word(state: State) -> &'static str {
         State::Online | State::Changed => "online",
         State::Stopping => "stopping",
         State::Failed => "failed",
-        State::StopFailed => "not to be stopped",
-        State::Unknown => "not known yet",
+        State::StopFailed => "stuck after a failed stop",
+        State::Unknown => "in an unknown state",
     }
 }

@@ -1,8 +1,8 @@
 //! Groups in maintenance mode, which keep running while the daemon restarts.
 //!
-//! Before the daemon exits, it has the database record a [`RestartGrace`] for each of them, and only then moves their
-//! deadlines. Gates and monitors enforce the later deadline like any other. The next daemon finds the groups running, and
-//! opens them under its own lease.
+//! Before the daemon exits, it records a [`RestartGrace`] for each of them in the database, and only then extends their
+//! deadlines. Gates and monitors enforce the extended deadline like any other. The next incarnation finds the groups
+//! running, and opens them under its own lease.
 
 use super::{Clock, Runner};
 use lease::Pair;
@@ -38,8 +38,8 @@ impl Runner {
         self.groups.iter().all(|(group, local)| local.opened.is_none() || kept.contains_key(group))
     }
 
-    /// Extends the deadlines of the groups for which the database holds a grace period of this daemon, and returns these
-    /// groups. The period counts from `requested`, a moment before it was proposed.
+    /// Extends the deadlines of the groups for which the database holds a grace period of this incarnation, and returns
+    /// these groups. The period counts from `requested`, which must be read before the grace period was proposed.
     pub fn extend_for_restart(&mut self, clock: Clock, requested: Moment) -> BTreeMap<GroupName, Generation> {
         self.expire(clock);
         let until = requested.min(clock.boot).plus(RestartGrace::PERIOD);
@@ -58,24 +58,24 @@ impl Runner {
         granted
     }
 
-    /// Closes the groups in maintenance mode that were revoked while no daemon ran. The leader orders nothing for them, so
-    /// whatever is left would be reported as online although its gate is closed.
+    /// Closes the groups in maintenance mode that were revoked while no daemon ran. The leader sends no orders for
+    /// them, so their remaining resources would be reported as online although their gates are closed.
     pub(super) fn close_revoked_in_maintenance(&mut self, clock: Clock) {
         if self.inherited.is_none() {
             return;
         }
         for (group, record) in &self.records.copies {
-            let is_left = || {
+            let needs_closing = || {
                 let is_released = self.spent.get(group).is_some_and(|spent| *spent >= record.generation);
                 !is_released
                     && self.groups.get(group).is_some_and(|local| {
                         local.opened.is_none()
-                            && local.units.values().all(|unit| unit.state != State::Unknown)
+                            && local.units.values().all(|resource| resource.state != State::Unknown)
                     })
             };
-            if record.in_maintenance && record.stage == CopyStage::Revoked && is_left() {
-                let pair = Pair { group: group.clone(), generation: record.generation };
-                self.holder.adopt(clock.boot, pair, clock.boot);
+            if record.in_maintenance && record.stage == CopyStage::Revoked && needs_closing() {
+                let ownership = Pair { group: group.clone(), generation: record.generation };
+                self.holder.adopt(clock.boot, ownership, clock.boot);
             }
         }
     }

@@ -1,10 +1,10 @@
-//! Resources that are new in a group that runs, or were changed in it: a member that the file adds, for example.
+//! Newcomers: resources that were added to a running group, or changed while the group was running.
 //!
-//! What runs goes on, whatever becomes of them. Where one does not start, the group is not moved for it: it is tried
-//! again here after pauses, at once when the file changes it or its failures are cleared.
+//! The failure of a newcomer does not affect the running resources, and does not move the group. The start is retried
+//! on this node with a backoff, or immediately when the resource is reconfigured or its failures are cleared.
 //!
-//! The planner stops the dependents of a failed resource, and a service depends on every disk of its group. So this node
-//! itself stops an added resource that failed, and reports it as starting meanwhile.
+//! The planner stops the dependents of a failed resource, and a service depends on every disk of its group. So this
+//! node stops an added resource that failed without an order, and reports it as starting in the meantime.
 
 use super::local::{Local, Phase, Unit};
 use super::{Clock, Runner};
@@ -13,26 +13,26 @@ use model::{GroupName, Moment, ResourceName};
 use planner::State;
 use std::time::Duration;
 
-/// The shortest and the longest pause before another try. Between them it is as long as the trouble has lasted.
+/// The minimum and maximum retry delay. Within these bounds, the delay equals the time since the first failure.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
 /// A new resource that fails within this time after its start has failed to start. A program with a wrong configuration
 /// typically exits a moment after it was started.
 const PROBATION: Duration = Duration::from_secs(3);
 
-/// The tries to start a resource that is new in a group that runs.
+/// The retry state of a resource that is new in a running group.
 #[derive(Debug, Default)]
 pub(super) struct Newcomer {
     failed_since: Option<Moment>,
-    /// It is not started before this.
+    /// The resource is not started before this time.
     next_try: Option<Moment>,
 }
 
 impl Newcomer {
-    /// A start failed.
+    /// Records a failed start, and schedules the retry.
     pub(super) fn failed(&mut self, now: Moment) {
-        let lasted = now.since(*self.failed_since.get_or_insert(now));
-        self.next_try = Some(now.plus(lasted.clamp(PAUSES.0, PAUSES.1)));
+        let elapsed = now.since(*self.failed_since.get_or_insert(now));
+        self.next_try = Some(now.plus(elapsed.clamp(PAUSES.0, PAUSES.1)));
     }
 
     pub(super) fn waits(&self, now: Moment) -> bool {
@@ -41,17 +41,17 @@ impl Newcomer {
 }
 
 impl Unit {
-    /// Its start has succeeded.
+    /// Begins the probation of a newcomer after a successful start.
     pub(super) fn begin_probation(&mut self, now: Moment) {
         self.probation = self.newcomer.take().map(|newcomer| (newcomer, now.plus(PROBATION)));
     }
 
-    /// It has failed while running. During its probation it becomes a newcomer again.
+    /// Handles a failure of the running resource. During its probation, it becomes a newcomer again.
     pub(super) fn fail_probation(&mut self, now: Moment) {
         self.newcomer = self.probation.take().filter(|(_, until)| now < *until).map(|(newcomer, _)| newcomer);
     }
 
-    /// It is stopped, and to be started after a pause.
+    /// Whether the resource is stopped and waiting for its start to be retried.
     pub(super) fn is_paused(&self) -> bool {
         self.newcomer.is_some()
             && self.state == State::Starting
@@ -61,26 +61,26 @@ impl Unit {
 }
 
 impl Local {
-    /// Whether the group is open and anything else of it runs: a resource that is started now is new in it.
-    pub(super) fn runs_without(&self, one: &ResourceName) -> bool {
+    /// Whether the group is open and another of its resources is running. If so, this resource starts as a newcomer.
+    pub(super) fn runs_without(&self, except: &ResourceName) -> bool {
         let is_open = self.opened.is_some_and(|opened| opened.phase == Phase::Open);
-        is_open && self.units.iter().any(|(name, unit)| name != one && unit.state.serves())
+        is_open && self.units.iter().any(|(name, resource)| name != except && resource.state.serves())
     }
 
-    /// The group is opened: as a whole, or because it was found running. What does not run of it then is new.
-    pub(super) fn renew_newcomers(&mut self, found: bool) {
-        for unit in self.units.values_mut() {
-            unit.newcomer = (found && !unit.state.serves()).then(Newcomer::default);
-            unit.is_added = unit.newcomer.is_some() && !unit.has_note;
+    /// Resets the newcomers when the group is opened. If it was found running, its other resources are newcomers.
+    pub(super) fn renew_newcomers(&mut self, found_running: bool) {
+        for resource in self.units.values_mut() {
+            resource.newcomer = (found_running && !resource.state.serves()).then(Newcomer::default);
+            resource.is_added = resource.newcomer.is_some() && !resource.has_note;
         }
     }
 
     /// Whether an added resource has failed, and this node stops it without an order.
-    pub(super) fn recovers_locally(&self, unit: &Unit) -> bool {
-        let policy = &unit.spec.policy;
-        unit.is_added
-            && matches!(unit.state, State::Failed | State::Stopping)
-            && unit.next.is_none()
+    pub(super) fn recovers_locally(&self, resource: &Unit) -> bool {
+        let policy = &resource.spec.policy;
+        resource.is_added
+            && matches!(resource.state, State::Failed | State::Stopping)
+            && resource.next.is_none()
             && !policy.unmanaged
             && !matches!(policy.on_fail, OnFail::Ignore | OnFail::Block)
             && self.opened.is_some_and(|opened| opened.phase == Phase::Open)
@@ -88,7 +88,7 @@ impl Local {
 }
 
 impl Runner {
-    /// Stops added resources that failed, and starts those whose pause is over.
+    /// Stops added resources that failed, and starts those whose retry is due.
     pub(super) fn try_newcomers(&mut self, clock: Clock) {
         let (mut failed, mut due) = (Vec::new(), Vec::new());
         for (group, local) in &self.groups {
@@ -96,37 +96,37 @@ impl Runner {
             {
                 continue;
             }
-            for (one, unit) in &local.units {
-                let is_due = unit.newcomer.as_ref().is_none_or(|newcomer| !newcomer.waits(clock.boot));
-                if unit.is_paused() && is_due && unit.next.is_none() {
-                    due.push((group.clone(), one.clone()));
-                } else if unit.state == State::Failed && local.recovers_locally(unit) {
-                    failed.push((group.clone(), one.clone()));
+            for (name, resource) in &local.units {
+                let is_due = resource.newcomer.as_ref().is_none_or(|newcomer| !newcomer.waits(clock.boot));
+                if resource.is_paused() && is_due && resource.next.is_none() {
+                    due.push((group.clone(), name.clone()));
+                } else if resource.state == State::Failed && local.recovers_locally(resource) {
+                    failed.push((group.clone(), name.clone()));
                 }
             }
         }
-        for (group, one) in failed {
-            // It cannot be unknown.
-            let _ = self.stop(&group, &one);
+        for (group, name) in failed {
+            // Cannot fail: the resource exists.
+            let _ = self.stop(&group, &name);
         }
-        for (group, one) in due {
-            if let Ok(unit) = self.unit(&group, &one) {
-                unit.text.clear();
+        for (group, name) in due {
+            if let Ok(resource) = self.unit(&group, &name) {
+                resource.text.clear();
             }
-            self.begin(&group, &one);
+            self.begin(&group, &name);
             self.touch(&group);
         }
     }
 
-    /// Failures were cleared: a resource of which the database has none any more is tried at once.
+    /// Resets the backoff of newcomers whose failures were cleared, so that they are retried immediately.
     pub fn failures_known(&mut self, has_failures: impl Fn(&GroupName, &ResourceName) -> bool) {
         for (group, local) in &mut self.groups {
-            for (one, unit) in &mut local.units {
-                let is_unwritten = local.failures.iter().any(|failure| failure.resource == *one);
-                if let Some(newcomer) = &mut unit.newcomer
+            for (name, resource) in &mut local.units {
+                let is_unrecorded = local.failures.iter().any(|failure| failure.resource == *name);
+                if let Some(newcomer) = &mut resource.newcomer
                     && newcomer.next_try.is_some()
-                    && !is_unwritten
-                    && !has_failures(group, one)
+                    && !is_unrecorded
+                    && !has_failures(group, name)
                 {
                     *newcomer = Newcomer::default();
                 }

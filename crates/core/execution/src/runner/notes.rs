@@ -1,8 +1,8 @@
-//! The parameters with which resources were started.
+//! Start notes, which record the parameters with which resources were started.
 //!
-//! A resource is probed and stopped with the parameters of its start, also if the file has others by now and the daemon
-//! was started anew in between. With the new ones a probe might look past what runs, and somebody else would start it.
-//! So each start is noted until the resource surely does not run any more.
+//! A resource is probed and stopped with the parameters of its start, even if the configuration has changed and the
+//! daemon has restarted since. With the new parameters, a probe might miss the running resource, and another node would
+//! start it too. So each start has a note until the resource is confirmed stopped.
 
 use super::calls::id;
 use super::local::{Local, Unit};
@@ -14,12 +14,13 @@ use resource_api::{ResourceId, Verb};
 use std::collections::BTreeMap;
 
 impl Runner {
-    /// What earlier lives of this daemon noted since the machine booted. Told before the first [`Runner::applied`].
+    /// Loads the notes that previous incarnations saved since boot. Call it before any [`Runner::apply_revision`].
     pub fn started_before(&mut self, notes: BTreeMap<ResourceId, ResourceSpec>) {
         self.notes = notes;
     }
 
-    /// A resource of the file, as it was started if it was.
+    /// Creates the state of a configured resource. If its start note has other parameters, the noted ones stay in
+    /// effect and the configured ones become pending.
     pub(super) fn new_unit(
         notes: &mut BTreeMap<ResourceId, ResourceSpec>,
         id: &ResourceId,
@@ -32,7 +33,8 @@ impl Runner {
         Unit { has_note: true, next: Some(Some(spec.clone())), ..Unit::new(noted) }
     }
 
-    /// What the file has no more is looked for once it is known what the cluster had when it was started.
+    /// Probes the resources that have a start note but are no longer configured. Waits for the first lease, because the
+    /// local database may be out of date until then.
     pub(super) fn look_for_orphans(&mut self) {
         if self.inherited.is_none() {
             return;
@@ -40,26 +42,26 @@ impl Runner {
         for (id, spec) in std::mem::take(&mut self.notes) {
             let local =
                 self.groups.entry(id.group.clone()).or_insert_with(|| Local::removed(id.group.clone()));
-            let unit = Unit { has_note: true, next: Some(None), ..Unit::new(spec) };
-            self.effects.push(Effect::Open(unit.instance(&id.group)));
-            local.units.insert(id.resource.clone(), unit);
+            let resource = Unit { has_note: true, next: Some(None), ..Unit::new(spec) };
+            self.effects.push(Effect::Open(resource.instance(&id.group)));
+            local.units.insert(id.resource.clone(), resource);
             local.is_stop_order_outdated = true;
             self.call(&id.group, &id.resource, Verb::Probe);
         }
     }
 
-    /// It is about to be started, or was found running.
-    pub(super) fn note_start(&mut self, group: &GroupName, one: &ResourceName) {
-        let Ok(unit) = self.unit(group, one) else { return };
-        unit.has_note = true;
-        let spec = unit.spec.clone();
-        self.effects.push(Effect::NoteStart(id(group, one), spec));
+    /// Saves the start note of a resource that is about to be started or was found running.
+    pub(super) fn note_start(&mut self, group: &GroupName, name: &ResourceName) {
+        let Ok(resource) = self.unit(group, name) else { return };
+        resource.has_note = true;
+        let spec = resource.spec.clone();
+        self.effects.push(Effect::NoteStart(id(group, name), spec));
     }
 
-    /// It surely does not run.
-    pub(super) fn note_end(&mut self, group: &GroupName, one: &ResourceName) {
-        if self.unit(group, one).is_ok_and(|unit| std::mem::take(&mut unit.has_note)) {
-            self.effects.push(Effect::NoteEnd(id(group, one)));
+    /// Deletes the start note of a resource that is confirmed stopped.
+    pub(super) fn note_end(&mut self, group: &GroupName, name: &ResourceName) {
+        if self.unit(group, name).is_ok_and(|resource| std::mem::take(&mut resource.has_note)) {
+            self.effects.push(Effect::NoteEnd(id(group, name)));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Applies changes of the configuration to the groups on this node.
 //!
-//! A resource keeps the type and parameters of its start until it is stopped. All other settings take effect at once.
+//! A resource keeps the type and parameters of its start until it is stopped. All other settings apply immediately.
 
 use super::calls::id;
 use super::local::{Local, Phase, Unit};
@@ -23,75 +23,75 @@ impl Runner {
             }
         }
         let known: BTreeSet<&GroupName> = spec.groups.iter().map(|group| &group.name).collect();
-        let gone: Vec<GroupName> = self.groups.keys().filter(|name| !known.contains(name)).cloned().collect();
-        for name in gone {
+        let removed: Vec<GroupName> = self.groups.keys().filter(|name| !known.contains(name)).cloned().collect();
+        for name in removed {
             self.take_away(&name);
         }
         self.spent.retain(|name, _| known.contains(name) || self.held.contains_key(name));
     }
 
-    /// The file has a group that is not known here, or has it otherwise.
+    /// Applies the configuration of a new or changed group.
     fn take_up(&mut self, spec: &GroupSpec) {
         let gates = self.written_gates(&spec.name);
         let local = self.groups.entry(spec.name.clone()).or_insert_with(|| Local::new(spec.clone()));
         local.spec = Some(spec.clone());
         local.is_stop_order_outdated = true;
         let mut unknown = Vec::new();
-        for one in &spec.resources {
-            match local.units.get_mut(&one.name) {
+        for item in &spec.resources {
+            match local.units.get_mut(&item.name) {
                 None => {
-                    let mut unit = Self::new_unit(&mut self.notes, &id(&spec.name, &one.name), one);
-                    unit.newcomer = local.runs_without(&one.name).then(Newcomer::default);
-                    unit.is_added = unit.newcomer.is_some();
-                    self.effects.push(Effect::Open(unit.instance(&spec.name)));
-                    local.units.insert(one.name.clone(), unit);
-                    unknown.push(one.name.clone());
+                    let mut resource = Self::new_unit(&mut self.notes, &id(&spec.name, &item.name), item);
+                    resource.newcomer = local.runs_without(&item.name).then(Newcomer::default);
+                    resource.is_added = resource.newcomer.is_some();
+                    self.effects.push(Effect::Open(resource.instance(&spec.name)));
+                    local.units.insert(item.name.clone(), resource);
+                    unknown.push(item.name.clone());
                 }
-                Some(unit) => {
-                    unit.next = Some(Some(one.clone()));
-                    if unit.is_paused() {
-                        // Nothing of it is here. The leader has it started again.
-                        unit.state = State::Offline;
+                Some(resource) => {
+                    resource.next = Some(Some(item.clone()));
+                    if resource.is_paused() {
+                        // The resource is not running. The leader will order a new start.
+                        resource.state = State::Offline;
                     }
-                    if settle(&spec.name, unit, &mut self.effects) {
-                        unit.newcomer = unit.newcomer.take().map(|_| Newcomer::default());
+                    if settle(&spec.name, resource, &mut self.effects) {
+                        resource.newcomer = resource.newcomer.take().map(|_| Newcomer::default());
                     }
                 }
             }
         }
-        for one in &spec.resources {
-            if let Some(unit) = local.units.get_mut(&one.name) {
-                let implied = spec.implied_order(one);
-                unit.after = implied.disks.into_iter().chain(implied.addresses).cloned().collect();
+        for item in &spec.resources {
+            if let Some(resource) = local.units.get_mut(&item.name) {
+                let implied = spec.implied_order(item);
+                resource.after = implied.disks.into_iter().chain(implied.addresses).cloned().collect();
             }
         }
-        let gone =
-            local.units.iter_mut().filter(|(name, _)| !spec.resources.iter().any(|one| one.name == **name));
-        for (_, unit) in gone {
-            unit.next = Some(None);
+        let removed =
+            local.units.iter_mut().filter(|(name, _)| !spec.resources.iter().any(|item| item.name == **name));
+        for (_, resource) in removed {
+            resource.next = Some(None);
         }
         self.sweep(&spec.name);
         self.remove_unused_gates(&spec.name, gates);
-        for one in unknown {
-            self.call(&spec.name, &one, Verb::Probe);
+        for name in unknown {
+            self.call(&spec.name, &name, Verb::Probe);
         }
         self.touch(&spec.name);
     }
 
-    /// The file has a group no more: what runs of it is stopped, whoever leads.
+    /// Stops a group that was removed from the configuration, without waiting for an order.
     pub(super) fn take_away(&mut self, name: &GroupName) {
         let Some(local) = self.groups.get_mut(name) else { return };
         local.spec = None;
-        for unit in local.units.values_mut() {
-            unit.next = Some(None);
+        for resource in local.units.values_mut() {
+            resource.next = Some(None);
         }
         if let Some(opened) = &mut local.opened {
             opened.phase = Phase::Closing;
             self.wind_down(name);
         } else {
-            for one in local.next_to_stop() {
-                // It is known here.
-                let _ = self.stop(name, &one);
+            for resource in local.next_to_stop() {
+                // Cannot fail: the resource exists.
+                let _ = self.stop(name, &resource);
             }
         }
         let gates = self.written_gates(name);
@@ -99,54 +99,54 @@ impl Runner {
         self.remove_unused_gates(name, gates);
     }
 
-    /// What the file does not know any more, and does not run, is forgotten.
+    /// Unregisters the resources that were removed from the configuration and have stopped.
     pub(super) fn sweep(&mut self, name: &GroupName) {
         let Some(local) = self.groups.get_mut(name) else { return };
         let is_done =
-            |unit: &Unit| unit.next == Some(None) && unit.state == State::Offline && unit.call.is_none();
+            |resource: &Unit| resource.next == Some(None) && resource.state == State::Offline && resource.call.is_none();
         let done: Vec<ResourceName> =
-            local.units.iter().filter(|(_, unit)| is_done(unit)).map(|(name, _)| name.clone()).collect();
-        for one in done {
-            local.units.remove(&one);
-            self.effects.push(Effect::Forget(id(name, &one)));
+            local.units.iter().filter(|(_, resource)| is_done(resource)).map(|(name, _)| name.clone()).collect();
+        for removed in done {
+            local.units.remove(&removed);
+            self.effects.push(Effect::Forget(id(name, &removed)));
         }
-        // Who follows the reports has to hear of it once more: it stays, empty.
+        // The group's entry stays even if it is empty, so that an incremental report tells the leader of the removal.
     }
 }
 
-/// Takes up what the file says now, where it makes no difference to what runs, or nothing does.
-/// Whether it is started in another way from now on.
-pub(super) fn settle(group: &GroupName, unit: &mut Unit, effects: &mut Vec<Effect>) -> bool {
-    let Some(Some(next)) = &unit.next else { return false };
-    let is_open = unit.state == State::Unknown && !unit.has_note;
-    if next.runs_like(&unit.spec) || unit.state == State::Offline || is_open {
-        let before = unit.instance(group);
-        let was_gated = is_gated(&unit.spec);
-        unit.spec = next.clone();
-        unit.keeps_gate |= was_gated && unit.state != State::Offline;
-        if unit.has_note && !was_gated && is_gated(&unit.spec) {
-            // The next daemon must renew this gate, even if the configuration has dropped it by then.
-            effects.push(Effect::NoteStart(id(group, &unit.spec.name), unit.spec.clone()));
+/// Applies a resource's pending configuration if that needs no restart, or if the resource is not running. Otherwise
+/// marks a running resource as changed. Returns whether the parameters registered with the monitor have changed.
+pub(super) fn settle(group: &GroupName, resource: &mut Unit, effects: &mut Vec<Effect>) -> bool {
+    let Some(Some(next)) = &resource.next else { return false };
+    let is_unstarted = resource.state == State::Unknown && !resource.has_note;
+    if next.runs_like(&resource.spec) || resource.state == State::Offline || is_unstarted {
+        let before = resource.instance(group);
+        let was_gated = is_gated(&resource.spec);
+        resource.spec = next.clone();
+        resource.keeps_gate |= was_gated && resource.state != State::Offline;
+        if resource.has_note && !was_gated && is_gated(&resource.spec) {
+            // The next incarnation must renew this gate, even if the configuration has dropped it by then.
+            effects.push(Effect::NoteStart(id(group, &resource.spec.name), resource.spec.clone()));
         }
-        unit.next = None;
-        if unit.state == State::Changed {
-            unit.state = State::Online;
+        resource.next = None;
+        if resource.state == State::Changed {
+            resource.state = State::Online;
         }
-        let now = unit.instance(group);
-        if now != before {
-            effects.push(Effect::Open(now));
-            // What is known of the former parameters says nothing of these.
-            unit.forget_obstacle();
-            unit.text.clear();
-            unit.unproven = true;
-            if unit.state == State::Offline {
-                // So does the answer to a look that has begun.
-                unit.call = None;
+        let after = resource.instance(group);
+        if after != before {
+            effects.push(Effect::Open(after));
+            // Results for the previous parameters do not apply to the new ones.
+            resource.forget_obstacle();
+            resource.text.clear();
+            resource.unproven = true;
+            if resource.state == State::Offline {
+                // Neither does the result of a check that is in progress.
+                resource.call = None;
             }
             return true;
         }
-    } else if unit.state == State::Online {
-        unit.state = State::Changed;
+    } else if resource.state == State::Online {
+        resource.state = State::Changed;
     }
     false
 }

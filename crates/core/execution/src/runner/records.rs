@@ -1,7 +1,7 @@
-//! This node's copies as the database records them, and the commands that keep those records true.
+//! This node's instances as the database records them, and the commands that keep those records accurate.
 //!
-//! The database assumes the worst of a copy: that it still runs earlier configurations, and that its deadlines include a
-//! restart grace period. Only this node can tell when either has ended.
+//! The database makes the safe assumption about an instance: that it still runs earlier configurations, and that its
+//! deadlines include a restart grace period. Only this node can tell when either has ended.
 
 use super::local::Phase;
 use super::{Clock, Effect, Runner};
@@ -21,20 +21,21 @@ pub(super) struct Records {
     next_proposal: Moment,
 }
 
-/// A copy on this node.
+/// The database record of an instance on this node.
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) generation: Generation,
     pub(super) stage: CopyStage,
     /// The group is in maintenance mode or unmanaged.
     pub(super) in_maintenance: bool,
-    /// The daemon that requested its restart grace period, if it has one.
+    /// The incarnation that requested the instance's restart grace period, if there is one.
     pub(super) grace_for: Option<Incarnation>,
     awaits_confirmation: bool,
 }
 
 impl Runner {
-    /// Reads this node's copies from the database. Call it directly before [`Self::applied`], with the same state.
+    /// Reads this node's instances from the database. Call it directly before [`Self::apply_revision`], with the same
+    /// state.
     pub fn follow_records(&mut self, state: &ClusterState) {
         if state.revision < self.revision {
             return;
@@ -56,14 +57,14 @@ impl Runner {
         self.records.copies = copies.collect();
     }
 
-    /// Confirms the configuration of copies that run it, and ends the grace periods of previous daemons.
+    /// Confirms the configuration of instances that run it, and ends the grace periods of previous incarnations.
     pub(super) fn update_records(&mut self, clock: Clock) {
         // With a lease, the gates of all open groups have been written as this revision configures them.
         if clock.boot < self.records.next_proposal || self.remaining(clock).is_zero() {
             return;
         }
         let (mut copies, mut groups) = (Vec::new(), Vec::new());
-        for (group, record) in self.records.copies.iter().filter(|(_, it)| it.stage == CopyStage::Held) {
+        for (group, record) in self.records.copies.iter().filter(|(_, entry)| entry.stage == CopyStage::Held) {
             if record.awaits_confirmation && self.runs_as_configured(group, record.generation) {
                 copies.push((group.clone(), record.generation));
             }
@@ -85,11 +86,11 @@ impl Runner {
         opened.is_some_and(|opened| opened.generation == generation && opened.phase == Phase::Open)
     }
 
-    /// Whether nothing of an earlier configuration can be running, and whatever runs is behind its gates.
+    /// Whether no resource can be running with an earlier configuration, and every running resource is behind its gate.
     fn runs_as_configured(&self, group: &GroupName, generation: Generation) -> bool {
         self.groups.get(group).is_some_and(|local| {
             (self.is_open(group, generation) || !local.may_run())
-                && local.units.values().all(|unit| unit.next.is_none() && unit.state != State::Unknown)
+                && local.units.values().all(|resource| resource.next.is_none() && resource.state != State::Unknown)
         })
     }
 }

@@ -1,10 +1,10 @@
-//! When the conditions of a forecast become alarms.
+//! Tests of when the conditions of a forecast raise and clear alarms.
 
 use super::{Cluster, address};
 use crate::forecast::alarms::{ALARM_DELAY, Condition, GroupAlarms, Transition};
 use model::Moment;
 
-/// The transitions at a number of alarm delays after the start: `true` for raised.
+/// The transitions at `delays` times the alarm delay after the start. `true` means raised.
 fn update(alarms: &mut GroupAlarms, delays: u32, cluster: &Cluster) -> Vec<(Condition, bool)> {
     let transitions = alarms.update(Moment(ALARM_DELAY * delays), &cluster.forecast());
     let short = |transition| match transition {

@@ -1,4 +1,4 @@
-//! The evidence about one node, and the verdict that follows from it. All moments are in observed time.
+//! The evidence about one node, and the verdict that follows from it. All times are in observed time.
 
 use super::{Action, BrokenLinks, Fault, LinkFault, Reach, Tick, contact_timeout};
 use crate::member::{REPORT_INTERVAL, REPORT_TIMEOUT};
@@ -9,15 +9,15 @@ use model::{Moment, NodeId, Revision};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A node that has not answered for this long is probed at this interval. Raft heartbeats time out after one heartbeat
+/// A node that has not responded for this long is probed at this interval. Raft heartbeats time out after one heartbeat
 /// interval, which a slow link or a busy node can miss although it works. A probe has the whole contact timeout.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A node that answers is probed for its broken links at this interval.
+/// A responsive node is probed for its broken links at this interval.
 const LINK_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long a broken link must be reported before it raises an alarm. A node tests its connections every 5 s, so its
-/// answer can be that much out of date after a peer has restarted.
+/// response can be that much out of date after a peer has restarted.
 const LINK_ALARM_DELAY: Duration = Duration::from_secs(12);
 
 /// How long a fault must be absent before the node is used again.
@@ -26,19 +26,19 @@ const RECOVERY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     reach: Reach,
-    /// Since when its heartbeats have been missing.
+    /// The time since which the node's heartbeats have been missing.
     silent_since: Option<Moment>,
-    /// From when it counts as [`Reach::Unconfirmed`]; `None` once it has answered.
+    /// The time from which the node counts as [`Reach::Unconfirmed`]; `None` once it has responded.
     confirm_by: Option<Moment>,
     answered: Moment,
     probed: Moment,
     lease_requested: Moment,
     reported: Moment,
-    /// An order was sent after its last answer.
+    /// An order was sent after the node's last response.
     has_pending_order: bool,
-    /// Its lag behind any change of the database.
+    /// The node's lag behind any change of the database.
     database_lag: Lag,
-    /// Its lag behind a change of ownership. Grants do not extend its lease until it has applied that change.
+    /// The node's lag behind a change of ownership. Grants do not extend its lease until it has applied that change.
     ownership_lag: Lag,
     /// The latest fault, and when it was last present.
     fault: Option<(Fault, Moment)>,
@@ -71,7 +71,7 @@ impl Lag {
 }
 
 impl Peer {
-    /// A node gets the benefit of the doubt until one probe could have been answered, so an election delays no takeover.
+    /// The node counts as reachable until it has had time to respond to one probe, so an election delays no takeover.
     pub(super) fn new(now: Moment) -> Self {
         Self {
             confirm_by: Some(now.plus(PROBE_INTERVAL * 3 / 2)),
@@ -131,12 +131,12 @@ impl Peer {
         self.has_pending_order = false;
     }
 
-    /// Takes in the heartbeats, the Raft answers and the database as of this tick.
+    /// Records the heartbeats, the Raft responses and the database revisions as of this tick.
     pub(super) fn observe(&mut self, now: Moment, id: NodeId, tick: &Tick<'_>) {
         if tick.heard.contains(&id) {
             self.silent_since = None;
         } else {
-            // The node is down. When it returns, its timeouts start again, and it must answer before it is used.
+            // The node is down. When it returns, its timeouts start again, and it must respond before it is used.
             let silent_since = self.silent_since.or(Some(now));
             *self = Self { reach: self.reach, silent_since, confirm_by: Some(now), ..Self::new(now) };
         }
@@ -181,9 +181,9 @@ impl Peer {
             (Some(_), None) if self.silent_since.is_none() => actions.push(Action::FaultCleared(id)),
             _ => {}
         }
-        let is_answering = now.since(self.answered) < PROBE_INTERVAL + tick.timers.heartbeat;
+        let is_responding = now.since(self.answered) < PROBE_INTERVAL + tick.timers.heartbeat;
         let interval =
-            if is_answering && self.confirm_by.is_none() { LINK_PROBE_INTERVAL } else { PROBE_INTERVAL };
+            if is_responding && self.confirm_by.is_none() { LINK_PROBE_INTERVAL } else { PROBE_INTERVAL };
         if now.since(self.probed) >= interval {
             self.probed = now;
             actions.push(Action::Probe(id));
@@ -193,15 +193,15 @@ impl Peer {
     fn current_fault(&self, now: Moment, timeout: Duration, lease: Duration) -> Option<Fault> {
         // Reports are less frequent than lease requests, and one of them may time out.
         let report_timeout = timeout + REPORT_INTERVAL + REPORT_TIMEOUT;
-        let (answer_age, request_age) = (now.since(self.answered), self.lease_request_age(now));
-        let lacks_answers = answer_age > timeout;
+        let (response_age, request_age) = (now.since(self.answered), self.lease_request_age(now));
+        let lacks_responses = response_age > timeout;
         let lacks_requests = request_age > timeout || now.since(self.reported) > report_timeout;
         // The two directions do not time out at the same tick, so the second one counts after one lease.
-        if lacks_answers && request_age > lease
-            || lacks_requests && answer_age > lease.max(PROBE_INTERVAL * 3)
+        if lacks_responses && request_age > lease
+            || lacks_requests && response_age > lease.max(PROBE_INTERVAL * 3)
         {
             Some(Fault::NoContact)
-        } else if lacks_answers {
+        } else if lacks_responses {
             Some(Fault::NoAnswers)
         } else if lacks_requests {
             Some(Fault::NoRequests)
@@ -211,7 +211,7 @@ impl Peer {
         }
     }
 
-    /// Returns the broken links that have now lasted long enough. `is_relevant` is asked about the other end of each.
+    /// Returns the broken links that have now lasted long enough. `is_relevant` is called with the other end of each.
     pub(super) fn evaluate_links(
         &mut self,
         now: Moment,

@@ -7,7 +7,7 @@ use model::stored::NeedRecord;
 const OWNER: NodeId = NodeId(2);
 const STANDBY: NodeId = NodeId(3);
 
-/// What reaches the leader from one node.
+/// The kinds of traffic that reach the leader from one node.
 #[derive(Clone, Copy)]
 struct Link {
     heartbeats: bool,

@@ -1,4 +1,4 @@
-//! Daemon restarts in maintenance mode.
+//! Tests of daemon restarts in maintenance mode.
 
 use super::reconfiguration::{database, id};
 use super::*;
@@ -17,8 +17,8 @@ fn in_maintenance(revision: u64, spec: &ClusterSpec, grace_for: Option<Incarnati
 }
 
 /// The deadline that was written last.
-fn deadline(world: &TestNode) -> Moment {
-    let written = world.log.iter().rev().find_map(|effect| match effect {
+fn deadline(node: &TestNode) -> Moment {
+    let written = node.log.iter().rev().find_map(|effect| match effect {
         Effect::Renew { until, .. } | Effect::OpenGate { until, .. } => Some(*until),
         _ => None,
     });
@@ -27,10 +27,10 @@ fn deadline(world: &TestNode) -> Moment {
 
 /// A new daemon whose predecessor had started the group.
 fn successor(spec: &ClusterSpec, state: &ClusterState) -> TestNode {
-    let mut world = TestNode::restarted();
-    world.runner.started_before(TestNode::running(spec).notes);
-    world.follow(state);
-    world
+    let mut node = TestNode::restarted();
+    node.runner.started_before(TestNode::running(spec).notes);
+    node.follow(state);
+    node
 }
 
 #[test]
@@ -43,14 +43,14 @@ fn every_kind_of_maintenance_keeps_a_group() {
         |state| Arc::make_mut(&mut state.spec).groups[0].policy.unmanaged = true,
     ];
     for turn_on in kinds {
-        let (mut world, mut state) = (TestNode::running(&spec), database(3, &spec, &spec));
-        world.follow(&state);
-        assert!(world.runner.open_in_maintenance().is_empty());
+        let (mut node, mut state) = (TestNode::running(&spec), database(3, &spec, &spec));
+        node.follow(&state);
+        assert!(node.runner.open_in_maintenance().is_empty());
         turn_on(&mut state);
-        world.follow(&state);
-        let kept = world.runner.open_in_maintenance();
-        world.runner.close_all_except(world.clock, &kept);
-        assert!(world.runner.is_empty_except(&kept) && world.state("ip") == State::Online);
+        node.follow(&state);
+        let kept = node.runner.open_in_maintenance();
+        node.runner.close_all_except(node.clock, &kept);
+        assert!(node.runner.is_empty_except(&kept) && node.state("ip") == State::Online);
     }
 }
 
@@ -63,41 +63,41 @@ fn deadlines_are_extended_only_by_a_recorded_grace_period_of_this_daemon_under_a
         (Some(THIS_DAEMON), 1_400, false),
         (Some(THIS_DAEMON), 100, true),
     ] {
-        let mut world = TestNode::running(&spec);
-        let (requested, lease) = (world.clock.boot, lease(&world));
-        world.follow(&in_maintenance(3, &spec, grace_for));
-        world.later(delay_ms);
-        assert_eq!(world.runner.extend_for_restart(world.clock, requested).len(), usize::from(is_extended));
-        world.carry_out();
-        assert_eq!(deadline(&world), if is_extended { requested.plus(RestartGrace::PERIOD) } else { lease });
+        let mut node = TestNode::running(&spec);
+        let (requested, lease) = (node.clock.boot, lease(&node));
+        node.follow(&in_maintenance(3, &spec, grace_for));
+        node.later(delay_ms);
+        assert_eq!(node.runner.extend_for_restart(node.clock, requested).len(), usize::from(is_extended));
+        node.carry_out();
+        assert_eq!(deadline(&node), if is_extended { requested.plus(RestartGrace::PERIOD) } else { lease });
     }
 }
 
 #[test]
 fn the_next_daemon_shortens_the_deadline_before_it_ends_the_grace_period() {
     let spec = spec(&[("ip", "ip-address")]);
-    let mut world = successor(&spec, &in_maintenance(3, &spec, Some(PREVIOUS_DAEMON)));
-    world.answer(&Outcome::running());
+    let mut node = successor(&spec, &in_maintenance(3, &spec, Some(PREVIOUS_DAEMON)));
+    node.answer(&Outcome::running());
     for _ in 0..20 {
-        world.later(1_000);
-        world.silent_beat();
+        node.later(1_000);
+        node.silent_beat();
     }
-    assert!(world.calls.is_empty(), "it waits for a leader as long as the grace period lasts");
-    assert_eq!(world.next_proposals(), [], "the gate still had the extended deadline");
-    assert_eq!(deadline(&world), lease(&world));
+    assert!(node.calls.is_empty(), "the daemon waits for a leader until the grace period ends");
+    assert_eq!(node.next_proposals(), [], "the gate still had the extended deadline");
+    assert_eq!(deadline(&node), lease(&node));
     let groups = vec![(group("web"), PREVIOUS_DAEMON)];
-    assert_eq!(world.next_proposals(), [Command::EndRestartGrace { node: NodeId(1), groups }]);
-    assert_eq!((world.state("ip"), world.notices()), (State::Online, Vec::new()));
+    assert_eq!(node.next_proposals(), [Command::EndRestartGrace { node: NodeId(1), groups }]);
+    assert_eq!((node.state("ip"), node.notices()), (State::Online, Vec::new()));
 }
 
 #[test]
 fn without_a_lease_the_next_daemon_stops_the_group_after_the_grace_period() {
     let spec = spec(&[("ip", "ip-address")]);
-    let mut world = successor(&spec, &in_maintenance(3, &spec, Some(PREVIOUS_DAEMON)));
-    world.answer(&Outcome::running());
-    world.later(46_400);
-    world.silent_beat();
-    assert_eq!(world.answer(&Outcome::done()), "offline ip");
+    let mut node = successor(&spec, &in_maintenance(3, &spec, Some(PREVIOUS_DAEMON)));
+    node.answer(&Outcome::running());
+    node.later(46_400);
+    node.silent_beat();
+    assert_eq!(node.answer(&Outcome::done()), "offline ip");
 }
 
 #[test]
@@ -106,20 +106,20 @@ fn a_group_that_was_revoked_meanwhile_is_not_left_running_behind_a_closed_gate()
     let mut state = in_maintenance(3, &spec, Some(PREVIOUS_DAEMON));
     state.groups.get_mut(&group("web")).unwrap().copies.get_mut(&NodeId(1)).unwrap().stage =
         CopyStage::Revoked;
-    let mut world = successor(&spec, &state);
-    world.answer(&Outcome::running());
-    world.beat(3);
-    world.beat(3);
-    assert_eq!(world.answer(&Outcome::done()), "offline ip");
-    world.beat(3);
-    assert_eq!(world.done, ["close gate", "closed", "release 1"]);
-    assert_eq!(world.notices(), [Notice::LeaseExpired(group("web"))]);
+    let mut node = successor(&spec, &state);
+    node.answer(&Outcome::running());
+    node.beat(3);
+    node.beat(3);
+    assert_eq!(node.answer(&Outcome::done()), "offline ip");
+    node.beat(3);
+    assert_eq!(node.done, ["close gate", "closed", "release 1"]);
+    assert_eq!(node.notices(), [Notice::LeaseExpired(group("web"))]);
 }
 
 #[test]
 fn a_resource_that_stopped_while_no_daemon_ran_is_reported() {
     let spec = spec(&[("ip", "ip-address")]);
-    let mut world = successor(&spec, &in_maintenance(3, &spec, None));
-    world.answer(&Outcome::not_running());
-    assert_eq!(world.notices(), [Notice::StoppedWithoutDaemon(id("ip"))]);
+    let mut node = successor(&spec, &in_maintenance(3, &spec, None));
+    node.answer(&Outcome::not_running());
+    assert_eq!(node.notices(), [Notice::StoppedWithoutDaemon(id("ip"))]);
 }

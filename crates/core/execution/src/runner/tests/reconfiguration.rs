@@ -1,4 +1,4 @@
-//! Changes of the configuration of a running group.
+//! Tests of configuration changes in a running group.
 
 use super::*;
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord};
@@ -13,7 +13,7 @@ pub(super) fn database(revision: u64, spec: &ClusterSpec, started_as: &ClusterSp
         stage: CopyStage::Held,
         primary: false,
         needs: resources
-            .map(|one| NeedRecord { resource: one.name.clone(), exclusive: one.exclusive })
+            .map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive })
             .collect(),
         since: Timestamp::default(),
         follows: false,
@@ -52,24 +52,24 @@ impl TestNode {
     pub(super) fn next_proposals(&mut self) -> Vec<Command> {
         let effects = self.next_beat().into_iter();
         effects
-            .filter_map(|it| if let Effect::Propose(command) = it { Some(command) } else { None })
+            .filter_map(|effect| if let Effect::Propose(command) = effect { Some(command) } else { None })
             .collect()
     }
 
     fn renews(&mut self, gate: &Target) -> bool {
         self.next_beat()
             .iter()
-            .any(|it| matches!(it, Effect::Renew { targets, .. } if targets.contains(gate)))
+            .any(|effect| matches!(effect, Effect::Renew { targets, .. } if targets.contains(gate)))
     }
 
     pub(super) fn notices(&self) -> Vec<Notice> {
         let effects = self.log.iter().cloned();
-        effects.filter_map(|it| if let Effect::Notify(notice) = it { Some(notice) } else { None }).collect()
+        effects.filter_map(|effect| if let Effect::Notify(notice) = effect { Some(notice) } else { None }).collect()
     }
 
-    fn stop(&mut self, one: &str) {
-        self.order(Action::Stop, Some(one), 1).unwrap();
-        assert_eq!(self.answer(&Outcome::done()), format!("offline {one}"));
+    fn stop(&mut self, name: &str) {
+        self.order(Action::Stop, Some(name), 1).unwrap();
+        assert_eq!(self.answer(&Outcome::done()), format!("offline {name}"));
     }
 }
 
@@ -96,53 +96,53 @@ fn address_gate() -> Target {
 fn a_removed_disk_is_confirmed_and_frees_the_watchdog_only_after_it_has_stopped() {
     let (before, after) =
         (spec(&[("ip", "ip-address"), ("disk", "physical-disk")]), spec(&[("ip", "ip-address")]));
-    let mut world = TestNode::running(&before);
-    world.follow(&database(3, &after, &before));
-    world.order(Action::Stop, Some("disk"), 1).unwrap();
-    assert_eq!(world.next_proposals(), []);
-    assert_eq!(fed_until(&mut world), lease(&world));
-    world.answer(&Outcome::done());
-    assert_eq!(world.next_proposals(), [confirmation(3)]);
-    assert_eq!(fed_until(&mut world), Feeding::FOR_EVER.until);
-    assert_eq!(world.next_proposals(), [confirmation(3)], "it is repeated until the database has it");
-    world.follow(&database(4, &after, &after));
-    assert_eq!(world.next_proposals(), []);
+    let mut node = TestNode::running(&before);
+    node.follow(&database(3, &after, &before));
+    node.order(Action::Stop, Some("disk"), 1).unwrap();
+    assert_eq!(node.next_proposals(), []);
+    assert_eq!(fed_until(&mut node), lease(&node));
+    node.answer(&Outcome::done());
+    assert_eq!(node.next_proposals(), [confirmation(3)]);
+    assert_eq!(fed_until(&mut node), Feeding::FOR_EVER.until);
+    assert_eq!(node.next_proposals(), [confirmation(3)], "repeated until the database contains it");
+    node.follow(&database(4, &after, &after));
+    assert_eq!(node.next_proposals(), []);
 }
 
 #[test]
 fn nothing_is_confirmed_below_protocol_3() {
     let before = spec(&[("app", "process")]);
-    let mut world = TestNode::running(&before);
+    let mut node = TestNode::running(&before);
     let mut state = database(3, &with_exclusive(&before, Exclusive::Gate), &before);
     state.nodes.get_mut(&NodeId(1)).unwrap().protocol.min = 2;
-    world.follow(&state);
-    assert_eq!(world.next_proposals(), []);
+    node.follow(&state);
+    assert_eq!(node.next_proposals(), []);
 }
 
 #[test]
 fn a_restarted_daemon_confirms_nothing_before_it_has_probed_what_was_removed() {
     let (before, after) =
         (spec(&[("ip", "ip-address"), ("disk", "physical-disk")]), spec(&[("ip", "ip-address")]));
-    let mut world = TestNode::restarted();
-    world.runner.started_before(TestNode::running(&before).notes);
-    world.follow(&database(3, &after, &before));
-    assert_eq!(world.answer(&Outcome::running()), "probe ip");
+    let mut node = TestNode::restarted();
+    node.runner.started_before(TestNode::running(&before).notes);
+    node.follow(&database(3, &after, &before));
+    assert_eq!(node.answer(&Outcome::running()), "probe ip");
     for _ in 0..2 {
-        assert_eq!(world.next_proposals(), []);
+        assert_eq!(node.next_proposals(), []);
     }
-    assert_eq!(world.answer(&Outcome::not_running()), "probe disk");
-    assert_eq!(world.next_proposals(), [confirmation(3)]);
+    assert_eq!(node.answer(&Outcome::not_running()), "probe disk");
+    assert_eq!(node.next_proposals(), [confirmation(3)]);
 }
 
 #[test]
 fn a_gate_declared_for_a_running_resource_is_written_and_confirmed_without_a_restart() {
     let after = spec(&[("ip", "ip-address")]);
     let before = with_exclusive(&after, Exclusive::Process);
-    let mut world = TestNode::running(&before);
-    assert!(!world.renews(&address_gate()));
-    world.follow(&database(3, &after, &before));
-    assert!(world.log.iter().any(|it| matches!(it, Effect::Renew { targets, .. } if targets.len() == 1)));
-    assert_eq!((world.next_proposals(), world.state("ip")), (vec![confirmation(3)], State::Online));
+    let mut node = TestNode::running(&before);
+    assert!(!node.renews(&address_gate()));
+    node.follow(&database(3, &after, &before));
+    assert!(node.log.iter().any(|effect| matches!(effect, Effect::Renew { targets, .. } if targets.len() == 1)));
+    assert_eq!((node.next_proposals(), node.state("ip")), (vec![confirmation(3)], State::Online));
 }
 
 #[test]
@@ -150,106 +150,106 @@ fn a_restarted_daemon_renews_a_gate_that_was_declared_or_dropped_after_the_start
     let gated = spec(&[("ip", "ip-address")]);
     let open = with_exclusive(&gated, Exclusive::None);
     for (started_as, configured) in [(&open, &gated), (&gated, &open)] {
-        let mut world = TestNode::restarted();
-        world.runner.started_before(TestNode::running(started_as).notes);
-        world.owned(3, configured, Some(1));
-        world.answer(&Outcome::running());
-        assert!(world.renews(&address_gate()));
+        let mut node = TestNode::restarted();
+        node.runner.started_before(TestNode::running(started_as).notes);
+        node.owned(3, configured, Some(1));
+        node.answer(&Outcome::running());
+        assert!(node.renews(&address_gate()));
     }
 }
 
 #[test]
 fn a_gate_that_is_no_longer_configured_stays_open_until_its_resource_stops() {
     let before = spec(&[("ip", "ip-address")]);
-    let mut world = TestNode::running(&before);
-    world.owned(3, &with_exclusive(&before, Exclusive::None), Some(1));
-    assert!(world.renews(&address_gate()) && world.kept.len() == 1);
-    world.stop("ip");
-    assert!(world.log.contains(&Effect::RemoveGates(vec![address_gate()])));
-    assert!(!world.renews(&address_gate()));
+    let mut node = TestNode::running(&before);
+    node.owned(3, &with_exclusive(&before, Exclusive::None), Some(1));
+    assert!(node.renews(&address_gate()) && node.kept.len() == 1);
+    node.stop("ip");
+    assert!(node.log.contains(&Effect::RemoveGates(vec![address_gate()])));
+    assert!(!node.renews(&address_gate()));
 }
 
 #[test]
 fn the_gate_of_a_removed_address_is_removed_once_the_address_is_gone() {
-    let mut world = TestNode::running(&spec(&[("d", "dummy"), ("ip", "ip-address")]));
-    world.owned(3, &spec(&[("d", "dummy")]), Some(1));
+    let mut node = TestNode::running(&spec(&[("d", "dummy"), ("ip", "ip-address")]));
+    node.owned(3, &spec(&[("d", "dummy")]), Some(1));
     let removal = Effect::RemoveGates(vec![address_gate()]);
-    assert!(!world.log.contains(&removal) && world.renews(&address_gate()));
-    world.stop("ip");
-    assert!(world.log.contains(&removal));
+    assert!(!node.log.contains(&removal) && node.renews(&address_gate()));
+    node.stop("ip");
+    assert!(node.log.contains(&removal));
 }
 
 #[test]
 fn the_monitor_stops_an_added_resource_at_the_deadline_too() {
-    let mut world = TestNode::running(&spec(&[("d", "dummy")]));
-    world.owned(3, &spec(&[("d", "dummy"), ("new", "dummy")]), Some(1));
+    let mut node = TestNode::running(&spec(&[("d", "dummy")]));
+    node.owned(3, &spec(&[("d", "dummy"), ("new", "dummy")]), Some(1));
     let stops = vec![vec![resource("new")], vec![resource("d")]];
-    assert!(world.log.contains(&Effect::StopOrder { group: group("web"), until: lease(&world), stops }));
+    assert!(node.log.contains(&Effect::StopOrder { group: group("web"), until: lease(&node), stops }));
 }
 
 #[test]
 fn an_added_disk_that_fails_is_stopped_locally_and_never_reported_as_failed() {
     let broken = Outcome::failed(Failure::Generic, "there is no /dev/wrong");
-    let mut world = TestNode::running(&spec(&[("app", "process")]));
-    world.owned(3, &spec(&[("app", "process"), ("disk", "physical-disk")]), Some(1));
+    let mut node = TestNode::running(&spec(&[("app", "process")]));
+    node.owned(3, &spec(&[("app", "process"), ("disk", "physical-disk")]), Some(1));
     for failing_call in ["probe disk", "online disk"] {
-        assert_eq!(world.answer(&broken), failing_call);
+        assert_eq!(node.answer(&broken), failing_call);
         assert_eq!(
-            world.state("disk"),
+            node.state("disk"),
             State::Starting,
             "the planner would stop the dependents of a failed disk"
         );
-        world.beat(3);
-        assert_eq!(world.state("disk"), State::Starting);
-        assert_eq!(world.answer(&Outcome::done()), "offline disk");
-        assert_eq!((world.state("disk"), world.state("app")), (State::Offline, State::Online));
-        world.order(Action::Start, Some("disk"), 1).unwrap();
+        node.beat(3);
+        assert_eq!(node.state("disk"), State::Starting);
+        assert_eq!(node.answer(&Outcome::done()), "offline disk");
+        assert_eq!((node.state("disk"), node.state("app")), (State::Offline, State::Online));
+        node.order(Action::Start, Some("disk"), 1).unwrap();
     }
-    assert_eq!(world.notices(), []);
+    assert_eq!(node.notices(), []);
 }
 
 #[test]
 fn every_restart_is_reported_once_with_its_first_cause() {
-    let mut world = TestNode::running(&spec(&[("d", "dummy")]));
-    assert_eq!(world.notices(), [], "the first start is no restart");
+    let mut node = TestNode::running(&spec(&[("d", "dummy")]));
+    assert_eq!(node.notices(), [], "the first start is not a restart");
     type Cause = fn(&mut TestNode);
     let causes: [(Cause, &str); 3] = [
         (|_| {}, "it was ordered"),
-        (|world| world.runner.restart(&id("d")).unwrap(), "an administrator requested it"),
+        (|node| node.runner.restart(&id("d")).unwrap(), "an administrator requested the restart"),
         (
-            |world| world.runner.noticed(world.clock, &id("d"), &Outcome::not_running()),
-            "it failed: it does not run any more",
+            |node| node.runner.noticed(node.clock, &id("d"), &Outcome::not_running()),
+            "a failure was detected (the resource is no longer running)",
         ),
     ];
     for (cause, reason) in causes {
-        world.log.clear();
-        cause(&mut world);
-        world.stop("d");
-        world.order(Action::Start, Some("d"), 1).unwrap();
-        world.answer(&Outcome::done());
-        assert_eq!(world.notices(), [Notice::Restarting(id("d"), reason.to_owned())]);
+        node.log.clear();
+        cause(&mut node);
+        node.stop("d");
+        node.order(Action::Start, Some("d"), 1).unwrap();
+        node.answer(&Outcome::done());
+        assert_eq!(node.notices(), [Notice::Restarting(id("d"), reason.to_owned())]);
     }
-    world.log.clear();
+    node.log.clear();
     for _ in 0..2 {
-        world.later(1_401);
-        world.silent_beat();
+        node.later(1_401);
+        node.silent_beat();
     }
-    assert_eq!(world.notices(), [Notice::LeaseExpired(group("web"))]);
+    assert_eq!(node.notices(), [Notice::LeaseExpired(group("web"))]);
 }
 
 #[test]
 fn a_new_resource_that_exits_right_after_its_start_does_not_count_against_its_group() {
     for (beats, is_newcomer) in [(5, true), (6, false)] {
-        let mut world = TestNode::running(&spec(&[("d", "dummy")]));
-        world.owned(3, &spec(&[("d", "dummy"), ("new", "process")]), Some(1));
-        world.answer(&Outcome::not_running());
-        world.order(Action::Start, Some("new"), 1).unwrap();
-        world.answer(&Outcome::done());
+        let mut node = TestNode::running(&spec(&[("d", "dummy")]));
+        node.owned(3, &spec(&[("d", "dummy"), ("new", "process")]), Some(1));
+        node.answer(&Outcome::not_running());
+        node.order(Action::Start, Some("new"), 1).unwrap();
+        node.answer(&Outcome::done());
         for _ in 0..beats {
-            world.next_beat();
+            node.next_beat();
         }
-        world.runner.noticed(world.clock, &id("new"), &Outcome::not_running());
-        let failures = &world.runner.report(0).groups[&group("web")].failures;
+        node.runner.noticed(node.clock, &id("new"), &Outcome::not_running());
+        let failures = &node.runner.report(0).groups[&group("web")].failures;
         assert_eq!(crate::order::is_of_newcomer(&failures[0].reason), is_newcomer);
     }
 }
