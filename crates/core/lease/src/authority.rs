@@ -1,19 +1,21 @@
-//! The leader's side: who is granted what, and when somebody else may have it.
+//! The leader's side of the lease protocol: issues grants, and decides when a revoked group may be taken over.
 //!
-//! One for each term that this node leads, made when it has won it, with nothing from before.
+//! A node creates a new [`Authority`] for each term that it wins. No state carries over from earlier terms.
 //!
-//! 1. Requests arrive ([`Authority::requested`]) and wait.
-//! 2. A majority has answered a heartbeat round that was begun after a request arrived: it is granted
-//!    ([`Authority::grants`]). No disk takes part in that.
-//! 3. The database's ownership, whenever it changes here, comes in whole ([`Authority::applied`]). A pair
-//!    that is revoked keeps the last renewal that it was in; later ones do not count for it.
-//! 4. [`Authority::takeover`] says when another node may have a revoked pair.
+//! 1. Lease requests are queued as they arrive ([`Authority::enqueue_request`]).
+//! 2. A request is granted once a majority has responded to a heartbeat round that started after the request arrived
+//!    ([`Authority::issue_grants`]). This requires no disk write.
+//! 3. Whenever the applied ownerships change, the caller passes in all of them ([`Authority::apply_ownerships`]). A
+//!    revoked ownership records the last renewal that covered it; later renewals of the node do not affect it.
+//! 4. [`Authority::earliest_takeover`] returns when another node may take over a revoked ownership.
 //!
-//! What it knows of its predecessors' grants is that none is later than its own victory, or, once a majority
-//! of voters has said so ([`Authority::evidence`]), than the last answer that any predecessor had.
+//! A new leader does not know the grants of its predecessors, only that none was requested after it won the election.
+//! Once a majority of voters has reported ([`Authority::record_evidence`]), the bound improves to the time of their
+//! last response to any predecessor.
 //!
-//! A fence that is confirmed, an operator's word that a node is down, and a node's own release are all one
-//! thing here: the pair is [`Stage::Released`] in the database, which is free at once, and outlives leaders.
+//! A confirmed fence, an administrator's confirmation that a node is down, and a release by the owner are equivalent
+//! here. Each sets the ownership to [`Stage::Released`] in the cluster database, which permits an immediate takeover
+//! and survives a change of leader.
 
 use crate::bound::{Lack, Wait};
 use crate::clocks::Clocks;
@@ -24,76 +26,78 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-/// A reading of whatever dates the engine's heartbeat rounds (CLOCK_MONOTONIC in nanoseconds, or a round's
-/// number): marks are compared with each other, and with nothing else.
+/// Orders requests relative to the heartbeat rounds of the consensus engine: CLOCK_MONOTONIC in nanoseconds, or a round
+/// number. Marks are compared only with each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mark(pub u64);
 
-/// Whose a group is, as the database has it.
+/// The ownership of a group, as recorded in the cluster database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Ownership {
-    /// The latest owner.
+    /// The most recent owner.
     pub owner: NodeId,
-    /// Its generation.
+    /// The generation of this ownership.
     pub generation: Generation,
-    /// How far it has got.
+    /// Whether the ownership is held, revoked or released.
     pub stage: Stage,
 }
 
-/// The stages of an ownership, in their order. The next one is of a higher generation.
+/// The stages of an ownership, in order. The next ownership of the group has a higher generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// The owner may run the group, under its lease.
+    /// The owner may run the group while its lease is valid.
     Held,
-    /// It may no more; but it may not know that yet.
+    /// The owner has lost the right to run the group, but may not know that yet.
     Revoked,
-    /// It does no more: it said so itself after it had stopped, or a fence or an operator confirmed it.
+    /// The group no longer runs: the owner reported that it stopped, or a fence or an administrator confirmed it.
     Released,
 }
 
-/// When another node may have a group.
+/// The earliest time at which another node may take over a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Takeover {
-    /// At once.
+    /// Immediately.
     Now,
-    /// At this moment of the leader's clock.
+    /// At this time on the leader's clock.
     At(Moment),
-    /// Not as things stand.
+    /// Not until the obstacle is removed.
     Never(TakeoverObstacle),
 }
 
-/// The reason for which nobody else may have a group.
+/// The reason why a group cannot be taken over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TakeoverObstacle {
-    /// The leader is new, and has not applied an entry of its own term: it may not know the latest owners.
+    /// The leader has not yet applied an entry of its own term, so its view of the ownerships may be stale.
     NotYetKnown,
-    /// Its ownership has to be revoked first, or released.
+    /// This node still holds the ownership, which must first be revoked or released.
     StillHeld(NodeId),
-    /// However long it waited.
+    /// No wait is long enough, because a protection is missing.
     Unprotected(Lack),
 }
 
 impl fmt::Display for TakeoverObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotYetKnown => f.write_str("the new leader does not know the latest owners yet"),
-            Self::StillHeld(owner) => write!(f, "it is node {owner}'s until that is revoked or released"),
+            Self::NotYetKnown => f.write_str("the new leader does not know the current owners yet"),
+            Self::StillHeld(owner) => {
+                write!(f, "node {owner} owns the group until its ownership is revoked or released")
+            }
             Self::Unprotected(lack) => lack.fmt(f),
         }
     }
 }
 
-/// As many requests of one node wait at most. More would mean that no quorum has answered for longer than
-/// the longest lease is renewed in, and then none of them is of use.
+/// The maximum number of queued requests per node. A longer queue means that no quorum has responded for longer than
+/// a lease lasts, in which case granting the requests would be useless.
 const WAITING_MAX: usize = 64;
 
-/// When a witness has not heard of the end of a wait yet: so much later it is asked again.
+/// The delay before a takeover is evaluated again when no peer's clock has confirmed the end of the wait yet.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
 
-/// A leader in one term.
+/// The lease state of a leader in one term.
 ///
-/// `K` is by what ownerships are told apart: the group, where there is one of each; group and node, where there
-/// may be several, each of which is waited for by itself.
+/// `K` identifies an ownership: the group if it has a single owner, or group and node if it can have several, each
+/// with its own takeover wait.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Authority<K: Ord = GroupName> {
     me: NodeId,
@@ -102,18 +106,18 @@ pub struct Authority<K: Ord = GroupName> {
     electorates: Vec<BTreeSet<NodeId>>,
     answered: BTreeMap<NodeId, VoterEvidence>,
     waiting: BTreeMap<NodeId, VecDeque<Asked>>,
-    /// When the last request of each node that was granted had arrived.
+    /// The arrival time of each node's most recent granted request.
     renewed: BTreeMap<NodeId, Moment>,
     known: Option<GrantTerms>,
     groups: BTreeMap<K, Group>,
 }
 
-/// A voter's evidence about former leaders.
+/// A voter's report of its last response to a previous leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct VoterEvidence {
-    /// When it last answered an older leader, at the latest, on this node's clock.
+    /// An upper bound for the time of that response, on this node's clock.
     answered: Moment,
-    /// When it said so.
+    /// The arrival time of the report.
     at: Moment,
 }
 
@@ -124,7 +128,7 @@ struct Asked {
     mark: Mark,
 }
 
-/// The terms of a grant, beside the node that it is for.
+/// The parameters that all grants currently share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct GrantTerms {
     as_of: Revision,
@@ -134,25 +138,25 @@ struct GrantTerms {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Group {
     ownership: Ownership,
-    /// Of a revoked one: the last renewal that it was in, if it was in one of this term.
+    /// For a revoked ownership: the last renewal that covered it, if there was one in this term.
     renewed: Option<Moment>,
 }
 
-/// The part of the database that leases depend on, as this node has applied it.
+/// The applied state of the cluster database that leases depend on.
 #[derive(Debug)]
 pub struct Applied<'a, K = GroupName> {
     /// The term of the latest applied entry.
     pub entry_term: u64,
-    /// The revision that changed any ownership last. The latest applied one does as well, but lets nodes
-    /// that lag behind wait for what does not concern them.
+    /// The revision of the last ownership change. The latest applied revision would also be safe, but would make
+    /// lagging nodes wait for unrelated changes.
     pub as_of: Revision,
-    /// How long leases last. While a change of profile is under way, bounds are those of the longer one.
+    /// The lease duration. During a profile change, takeover waits use the profile with the longer lease.
     pub lease: Duration,
-    /// Every group that was ever owned.
+    /// The ownership of every group that has ever had an owner.
     pub groups: &'a BTreeMap<K, Ownership>,
 }
 
-// Written out, because a derive would ask the same of `K`.
+// Implemented manually, because the derive would require `K: Clone`.
 impl<K> Clone for Applied<'_, K> {
     fn clone(&self) -> Self {
         *self
@@ -162,8 +166,8 @@ impl<K> Clone for Applied<'_, K> {
 impl<K> Copy for Applied<'_, K> {}
 
 impl<K: Ord + Clone> Authority<K> {
-    /// This node, `me`, has won `term`; `now` is read after that. `electorates` are the voters as of then:
-    /// one set, or two while a change of them is under way.
+    /// Creates the state for a `term` that this node, `me`, has won. `now` must be read after the election.
+    /// `electorates` are the voters at that time: one set, or two during a joint membership change.
     #[must_use]
     pub fn new(
         now: Moment,
@@ -189,41 +193,42 @@ impl<K: Ord + Clone> Authority<K> {
         authority
     }
 
-    /// A voter has said, `age` before it answered this leader of this term, that it had last answered an
-    /// older one then ([`Voter::evidence`]). `now` is read after that arrived.
+    /// Records that `voter` last responded to a previous leader `age` before its response in this term
+    /// ([`Voter::report_evidence`]). `now` must be read after that response arrived.
     pub fn evidence(&mut self, now: Moment, voter: NodeId, age: Duration) {
-        let told = VoterEvidence { answered: Moment(now.0.saturating_sub(age)), at: now };
-        // Any answer of this term is true; the one that was under way for the shortest time says most.
-        let known = self.answered.entry(voter).or_insert(told);
-        if told.answered < known.answered {
-            *known = told;
+        let report = VoterEvidence { answered: Moment(now.0.saturating_sub(age)), at: now };
+        // Every report in this term is a valid upper bound. The one with the shortest transit time is the tightest.
+        let known = self.answered.entry(voter).or_insert(report);
+        if report.answered < known.answered {
+            *known = report;
         }
     }
 
-    /// A request has arrived; `now` and `mark` are read after that. It is authentic, and of the one life of
-    /// that node that is listened to.
+    /// Queues a lease request. `now` and `mark` must be read after the request arrived. The caller must have verified
+    /// that the request is authentic and comes from the node's accepted incarnation.
     pub fn requested(&mut self, now: Moment, mark: Mark, request: LeaseRequest) {
         let waiting = self.waiting.entry(request.node).or_default();
-        // A lease that would have ended is asked for in vain.
+        // Drop requests whose lease would already have expired.
         if let Some(known) = self.known {
-            waiting.retain(|asked| asked.arrived.plus(known.lease) > now);
+            waiting.retain(|pending| pending.arrived.plus(known.lease) > now);
         }
         if waiting.len() < WAITING_MAX {
             waiting.push_back(Asked { request, arrived: now, mark });
         }
     }
 
-    /// What this node has applied of the database: all of it, whenever it has changed.
+    /// Replaces all ownerships. Call this whenever the applied state changes. Ignored if the last applied entry is
+    /// from another term, or if the state is older than the current one.
     pub fn applied(&mut self, applied: Applied<'_, K>) {
         let older = self.known.is_some_and(|known| known.as_of > applied.as_of);
         if applied.entry_term != self.term || older {
             return;
         }
         self.known = Some(GrantTerms { as_of: applied.as_of, lease: applied.lease });
-        let before = std::mem::take(&mut self.groups);
+        let previous = std::mem::take(&mut self.groups);
         for (name, ownership) in applied.groups {
             let same = |group: &&Group| group.ownership == *ownership;
-            let renewed = match before.get(name).filter(same) {
+            let renewed = match previous.get(name).filter(same) {
                 Some(group) => group.renewed,
                 None => self.renewed.get(&ownership.owner).copied(),
             };
@@ -231,13 +236,13 @@ impl<K: Ord + Clone> Authority<K> {
         }
     }
 
-    /// A majority has answered a round that was begun at `quorum`: what is granted now, to be sent. `now` is
-    /// read before the call; `voter` is this node's own, which notes that its leader had a quorum.
+    /// Returns the grants to send after a majority has responded to a round that started at `quorum`. `now` must be
+    /// read before the call. `voter` is this node's own voter state, which records the grants as a response.
     pub fn grants(&mut self, now: Moment, quorum: Mark, voter: &mut Voter) -> Vec<LeaseGrant> {
         let Some(known) = self.known else { return Vec::new() };
         let mut grants = Vec::new();
         for (node, waiting) in &mut self.waiting {
-            let before_the_round = waiting.iter().filter(|asked| asked.mark < quorum).count();
+            let before_the_round = waiting.iter().filter(|pending| pending.mark < quorum).count();
             let Some(latest) = waiting.drain(..before_the_round).next_back() else { continue };
             let renewed = self.renewed.entry(*node).or_insert(latest.arrived);
             *renewed = latest.arrived.max(*renewed);
@@ -249,24 +254,24 @@ impl<K: Ord + Clone> Authority<K> {
                 clock_ns: ns(latest.arrived.0),
             });
         }
-        // Whoever has told a new leader may not count itself into an old one's majority any more.
+        // A voter that has reported to a newer leader must not count itself toward an older leader's majority.
         if !grants.is_empty() && voter.hears(now, self.term).is_err() {
             grants.clear();
         }
         grants
     }
 
-    /// Whether this node knows whose everything is: it has applied an entry of its own term.
+    /// Returns whether the ownerships are current, which requires an applied entry of this leader's own term.
     #[must_use]
     pub fn is_known(&self) -> bool {
         self.known.is_some()
     }
 
-    /// When another node than its owner may have a group, for whose present ownership `wait` is the bound
+    /// Returns when another node may take over `group`. `wait` is the bound for its current ownership
     /// ([`crate::Bound::wait`]).
     ///
-    /// `clocks` are those of the others; while none of `others` confirms by its clock that the wait is over, the
-    /// answer is a moment soon.
+    /// The clock of one of `others` must confirm that the wait has elapsed. Until then, the result is a time shortly
+    /// after `now`, at which the caller tries again.
     #[must_use]
     pub fn takeover(
         &self,
@@ -279,15 +284,15 @@ impl<K: Ord + Clone> Authority<K> {
         if self.known.is_none() {
             return Takeover::Never(TakeoverObstacle::NotYetKnown);
         }
-        // Nobody ever had it.
+        // A group that has never had an owner is free.
         let Some(group) = self.groups.get(group) else { return Takeover::Now };
         match (group.ownership.stage, wait) {
             (Stage::Released, _) | (Stage::Revoked, Wait::For(Duration::ZERO)) => Takeover::Now,
             (Stage::Held, _) => Takeover::Never(TakeoverObstacle::StillHeld(group.ownership.owner)),
             (Stage::Revoked, Wait::Never(lack)) => Takeover::Never(TakeoverObstacle::Unprotected(lack)),
             (Stage::Revoked, Wait::For(wait)) => {
-                let before = self.before(clocks);
-                let renewed = group.renewed.map_or(before, |renewed| renewed.max(before));
+                let inherited = self.before(clocks);
+                let renewed = group.renewed.map_or(inherited, |renewed| renewed.max(inherited));
                 let at = renewed.plus(wait);
                 if at > now {
                     Takeover::At(at)
@@ -300,18 +305,18 @@ impl<K: Ord + Clone> Authority<K> {
         }
     }
 
-    /// No grant of a predecessor is for a request that was sent later than this.
+    /// Returns an upper bound for the send time of every request that a previous leader granted.
     fn before(&self, clocks: &Clocks) -> Moment {
         let evidence = self.electorates.iter().map(|voters| {
-            let told = voters.iter().filter_map(|voter| Some((*voter, *self.answered.get(voter)?)));
-            let credible = told
-                .filter(|(voter, told)| *voter == self.me || clocks.vouch(*voter, told.answered, told.at));
-            let mut answered: Vec<Moment> = credible.map(|(_, told)| told.answered).collect();
+            let reports = voters.iter().filter_map(|voter| Some((*voter, *self.answered.get(voter)?)));
+            let credible = reports
+                .filter(|(voter, report)| *voter == self.me || clocks.vouch(*voter, report.answered, report.at));
+            let mut answered: Vec<Moment> = credible.map(|(_, report)| report.answered).collect();
             answered.sort_unstable();
-            // Of all majorities, the one whose latest answer is earliest.
+            // Choose the majority whose latest response is earliest.
             answered.get(voters.len() / 2).copied()
         });
-        let latest = evidence.collect::<Option<Vec<_>>>().and_then(|each| each.into_iter().max());
+        let latest = evidence.collect::<Option<Vec<_>>>().and_then(|bounds| bounds.into_iter().max());
         latest.map_or(self.won, |latest| latest.min(self.won))
     }
 }

@@ -1,30 +1,39 @@
-//! Bounds: how long a successor has to wait. The inequalities, in whole nanoseconds.
+//! Computes the takeover wait: how long the leader waits before another node may start a revoked group.
 //!
-//! L is the lease, ρ the drift of clocks, ε the longest effect in flight, W a watchdog's time-out and δ its
-//! granularity, X the administrator's `assume_below`, P his `assume_pause_below`. The leader counts D on its
-//! own clock from the moment at which it received the last request that it granted, which is after the
-//! moment from which the holder counts L on its own.
+//! | Symbol | Meaning |
+//! |---|---|
+//! | D | takeover wait |
+//! | L | lease duration |
+//! | ρ | maximum clock drift |
+//! | ε | maximum time for which an effect, such as a packet, stays in flight |
+//! | W, δ | watchdog timeout and granularity |
+//! | X | `assume_below` of the stall policy |
+//! | P | `assume_pause_below` |
+//!
+//! The leader measures D on its own clock, from the arrival of the last request that it granted. The holder measures L
+//! on its own clock, from an earlier point in time: just before it sent that request.
 //!
 //! ```text
 //! gate (absolute deadline)    D ≥ (1+ρ) · [  L/(1−ρ)                + ε ]
 //! gate (nftables)             D ≥ (1+ρ) · [ 2L/(1−ρ)                + ε ]
 //! process, with a watchdog    D ≥ (1+ρ) · [  L/(1−ρ) + 3(W+δ)/(1−ρ) + ε ]
 //! process, by assumption      D ≥ (1+ρ) · [  L/(1−ρ) + 2X/(1−ρ)     + ε ]
-//! during a daemon restart     each with  L + G  for L, where G is the restart grace period
-//! on a guest                  each with  + P  inside the brackets
-//! reservation, none           D ≥ 0
-//! everything else             never by itself
+//! during a daemon restart     as above, with  L + G  for L, where G is the restart grace period
+//! on a virtual machine        as above, with  + P  inside the brackets
+//! reservation, not exclusive  D ≥ 0
+//! all other cases             no automatic takeover
 //! ```
 //!
-//! Three times W, because a process can be paused between "is my lease valid?" and the feeding, and then be
-//! killed, which closes the device, and the kernel feeds a watchdog that is closed without a word. Every
-//! division rounds up, so the wait is never short by a nanosecond. A group waits for the largest of its
-//! resources.
+//! W counts three times. The daemon can stall between checking its lease and feeding the watchdog, and can then be
+//! killed. That closes the device, and the kernel feeds a watchdog once more if it is closed without being disarmed.
 //!
-//! What protects a resource is what its *holder* has in place, as that node last said in the database: it
-//! cannot be asked when it matters. A node that loses a gate has to say so before it goes on without it.
+//! The arithmetic uses whole nanoseconds and every division rounds up, so the wait is never too short. The wait of a
+//! group is the maximum over its resources.
 //!
-//! Each bound holds its terms, and is computed from them, so that what `explain` prints is the sum itself.
+//! The wait depends on the protection that the *holder* last recorded in the cluster database, because the holder is
+//! unreachable when the wait is needed. A node that loses a gate must record that before it continues without it.
+//!
+//! Each bound stores its terms and is computed from them, so `explain` prints the formula that is actually used.
 
 mod remedies;
 mod words;
@@ -36,144 +45,144 @@ use model::ResourceName;
 use model::desired::{Exclusive, StallPolicy};
 use std::time::Duration;
 
-/// What keeps a resource from having an effect on its node after the lease, as its node has it.
+/// The mechanism on the holder that prevents a resource from having any effect after the lease expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
     /// A gate that the kernel closes at an absolute deadline (eBPF).
     Gate,
-    /// A gate of nftables, whose elements time out. Whatever is written into it, be it an opening or a renewal,
-    /// is refused when it comes later than a lease after it was decided.
+    /// An nftables gate, whose set elements have relative timeouts. A write that opens or renews the gate is rejected
+    /// if it reaches the kernel more than one lease after it was decided.
     Timeouts,
-    /// A SCSI-3 reservation, which the successor takes away (preempt and abort) before it does anything.
+    /// A SCSI-3 reservation, which the new owner takes over (PREEMPT AND ABORT) before any other access.
     Reservation,
-    /// Nothing.
+    /// No mechanism.
     None,
 }
 
-/// A resource, as far as the wait for it goes.
+/// The properties of a resource that determine its takeover wait.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Need {
     /// The resource that needs the protection.
     pub resource: ResourceName,
-    /// What two running copies would harm.
+    /// The kind of exclusivity that the resource requires.
     pub exclusive: Exclusive,
-    /// What guards it on its node.
+    /// The mechanism that is in place for the resource on its node.
     pub guard: Guard,
 }
 
-/// The means of protection of the holding node, for all of its resources.
+/// The properties of the holder that affect the takeover wait of all its resources.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Means {
-    /// An armed watchdog.
+    /// The node's watchdog, if one is armed.
     pub watchdog: Option<Watchdog>,
-    /// It is a guest: its hypervisor may stop its clocks.
+    /// Whether the node is a virtual machine, whose clocks the hypervisor can stop.
     pub guest: bool,
 }
 
-/// The protection of a resource, which its wait follows from.
+/// The protection that the takeover wait of a resource relies on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protection {
-    /// Its effects end at the gate's deadline.
+    /// The eBPF gate blocks the resource at its absolute deadline.
     Gate,
-    /// Its effects end when the gate's elements time out.
+    /// The nftables gate blocks the resource when its set elements time out.
     Timeouts,
-    /// The watchdog ends its node.
+    /// The watchdog resets the node.
     Watchdog(Watchdog),
-    /// The administrator vouches that no node stalls for longer.
+    /// The administrator asserts that no node stalls for longer than this.
     Assumption(Duration),
-    /// The successor takes its reservation away.
+    /// The new owner preempts the disk reservation.
     Reservation,
-    /// It tolerates a duplicate.
+    /// The resource may safely run on two nodes at once.
     Tolerance,
-    /// Nothing.
+    /// The resource is unprotected, for this reason.
     None(Lack),
 }
 
-/// A wait.
+/// A takeover wait. `Never` compares greater than every finite wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
-    /// So long after the last renewal.
+    /// The takeover is safe this long after the last renewal.
     For(Duration),
-    /// However long: somebody has to confirm that the node is down, or it has to release what it has.
+    /// No wait is long enough: the node must be confirmed down, or must release the group itself.
     Never(Lack),
 }
 
-/// The missing protection that makes a wait endless.
+/// The reason why an automatic takeover is never safe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lack {
-    /// Its node is a guest, and nobody has said how long guests are paused.
+    /// The node is a virtual machine, and `assume_pause_below` is not set.
     PauseLimit,
-    /// Its processes may go on, and nothing ends them.
+    /// Nothing stops the resource's processes on a stalled node.
     Protection,
-    /// Its data is on the own disk of its node.
+    /// The resource's data is on the node's local disk.
     Data,
 }
 
-/// The duration that a term counts.
+/// The quantity that a term of the formula represents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Counted {
     /// The lease (L).
     Lease,
     /// The grace period of a daemon restart (G).
     RestartGrace,
-    /// A watchdog's time-out with its granularity (W+δ).
+    /// The watchdog timeout plus its granularity (W+δ).
     Watchdog,
     /// `assume_below` (X).
     Stall,
     /// `assume_pause_below` (P).
     Pause,
-    /// The longest effect in flight (ε).
+    /// The maximum time for which an effect stays in flight (ε).
     InFlight,
 }
 
-/// A part of a wait.
+/// One term of the formula for a takeover wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Term {
-    /// What it counts.
+    /// The quantity that the term represents.
     pub counted: Counted,
-    /// The factor before the brackets.
+    /// The multiplier of the duration.
     pub times: u32,
-    /// How long it is.
+    /// The duration before multiplication.
     pub span: Duration,
-    /// It is measured by the holder's clock, which may run slow: divided by (1−ρ).
+    /// Whether the holder's clock measures the duration. That clock may run slow, so the term is divided by (1−ρ).
     pub by_holder: bool,
 }
 
-/// The wait for one resource.
+/// The takeover wait of one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResourceBound {
     /// The resource that the bound is for.
     pub resource: ResourceName,
-    /// What protects it.
+    /// The protection that the wait relies on.
     pub protection: Protection,
-    /// The sum that `wait` is; empty where there is none.
+    /// The terms from which `wait` is computed. Empty if the wait is zero or unbounded.
     pub terms: Vec<Term>,
-    /// The wait that it requires.
+    /// The required wait.
     pub wait: Wait,
-    /// What would make it shorter.
+    /// Changes that would shorten the wait, most effective first.
     pub shorter: Vec<Remedy>,
-    /// Why the gate of its processes is not enough, if it has one.
+    /// The reason why the resource's process gate is insufficient, if it has one.
     pub gate_gap: Option<String>,
 }
 
-/// The wait for a group: that for the largest of its resources.
+/// The takeover wait of a group: the maximum over its resources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bound {
-    /// Its resources, in the order given.
+    /// The bound of each resource, in input order.
     pub resources: Vec<ResourceBound>,
     drift_ppm: u32,
 }
 
 impl Bound {
-    /// The bound of a group whose resources are these, on a node that has these means.
+    /// Computes the bound for a group with the given resources on a node with the given capabilities.
     #[must_use]
-    pub fn new(settings: &Settings, means: Means, needs: &[Need]) -> Self {
-        let figures = settings.figures();
-        let resources = needs.iter().map(|need| of_resource(figures, means, need)).collect();
-        Self { resources, drift_ppm: figures.drift_ppm }
+    pub fn new(settings: &Settings, capabilities: Means, needs: &[Need]) -> Self {
+        let config = settings.figures();
+        let resources = needs.iter().map(|need| of_resource(config, capabilities, need)).collect();
+        Self { resources, drift_ppm: config.drift_ppm }
     }
 
-    /// The bound of the same copy if its deadlines may exceed the lease by `grace`.
+    /// Extends the bound for an instance whose deadlines may exceed the lease by `grace`.
     #[must_use]
     pub fn with_restart_grace(mut self, grace: Duration) -> Self {
         for resource in &mut self.resources {
@@ -185,13 +194,13 @@ impl Bound {
         self
     }
 
-    /// How long the group waits.
+    /// Returns the takeover wait of the group.
     #[must_use]
     pub fn wait(&self) -> Wait {
         self.decisive().map_or(Wait::For(Duration::ZERO), |resource| resource.wait)
     }
 
-    /// The resource that it waits for, of equals the first; none if it waits for nothing.
+    /// Returns the first resource with the longest wait, or `None` if no resource requires a wait.
     #[must_use]
     pub fn decisive(&self) -> Option<&ResourceBound> {
         let waited_for = |resource: &&ResourceBound| resource.wait > Wait::For(Duration::ZERO);
@@ -199,18 +208,18 @@ impl Bound {
     }
 }
 
-fn of_resource(figures: &Figures, means: Means, need: &Need) -> ResourceBound {
-    let protection = protection(figures, means, need);
-    let terms = terms(figures, means, protection);
+fn of_resource(config: &Figures, capabilities: Means, need: &Need) -> ResourceBound {
+    let protection = protection(config, capabilities, need);
+    let terms = terms(config, capabilities, protection);
     let wait = match protection {
         Protection::None(lack) => Wait::Never(lack),
-        _ => Wait::For(sum(&terms, figures.drift_ppm)),
+        _ => Wait::For(sum(&terms, config.drift_ppm)),
     };
-    let shorter = remedies::possible_remedies(protection, means, need);
+    let shorter = remedies::possible_remedies(protection, capabilities, need);
     ResourceBound { resource: need.resource.clone(), protection, terms, wait, shorter, gate_gap: None }
 }
 
-fn protection(figures: &Figures, means: Means, need: &Need) -> Protection {
+fn protection(config: &Figures, capabilities: Means, need: &Need) -> Protection {
     let gate = match (need.exclusive, need.guard) {
         (Exclusive::None, _) => return Protection::Tolerance,
         (_, Guard::Reservation) => return Protection::Reservation,
@@ -218,40 +227,40 @@ fn protection(figures: &Figures, means: Means, need: &Need) -> Protection {
         (Exclusive::Gate, Guard::Timeouts) => Some(Protection::Timeouts),
         _ => None,
     };
-    // A pause stops the clocks of the gate and of an emulated watchdog alike.
-    let by_clock = gate.or(means.watchdog.map(Protection::Watchdog));
-    let pauses_known = !means.guest || figures.assume_pause_below.is_some();
-    match (by_clock, figures.stall_policy) {
+    // A hypervisor pause stops the clock of the gate and that of an emulated watchdog.
+    let by_clock = gate.or(capabilities.watchdog.map(Protection::Watchdog));
+    let pauses_known = !capabilities.guest || config.assume_pause_below.is_some();
+    match (by_clock, config.stall_policy) {
         (Some(protection), _) if pauses_known => protection,
-        // What he vouches for holds for whatever stalls a node, its hypervisor included.
+        // `assume_below` covers every cause of a stall, including a hypervisor pause.
         (_, StallPolicy::AssumeBelow(stall)) => Protection::Assumption(stall),
         (Some(_), StallPolicy::Strict) => Protection::None(Lack::PauseLimit),
         (None, StallPolicy::Strict) => Protection::None(Lack::Protection),
     }
 }
 
-fn terms(figures: &Figures, means: Means, protection: Protection) -> Vec<Term> {
+fn terms(config: &Figures, capabilities: Means, protection: Protection) -> Vec<Term> {
     let by_holder = |counted, times, span| Term { counted, times, span, by_holder: true };
-    let lease = |times| by_holder(Counted::Lease, times, figures.lease);
+    let lease = |times| by_holder(Counted::Lease, times, config.lease);
     let mut terms = match protection {
         Protection::Gate => vec![lease(1)],
         Protection::Timeouts => vec![lease(2)],
-        Protection::Watchdog(dog) => {
-            let span = dog.timeout.saturating_add(dog.granularity);
+        Protection::Watchdog(watchdog) => {
+            let span = watchdog.timeout.saturating_add(watchdog.granularity);
             vec![lease(1), by_holder(Counted::Watchdog, 3, span)]
         }
         Protection::Assumption(stall) => vec![lease(1), by_holder(Counted::Stall, 2, stall)],
         Protection::Reservation | Protection::Tolerance | Protection::None(_) => return Vec::new(),
     };
-    let in_true_time = |counted, span| Term { counted, times: 1, span, by_holder: false };
-    if let Some(pause) = figures.assume_pause_below.filter(|_| means.guest) {
-        terms.push(in_true_time(Counted::Pause, pause));
+    let in_real_time = |counted, span| Term { counted, times: 1, span, by_holder: false };
+    if let Some(pause) = config.assume_pause_below.filter(|_| capabilities.guest) {
+        terms.push(in_real_time(Counted::Pause, pause));
     }
-    terms.push(in_true_time(Counted::InFlight, figures.in_flight));
+    terms.push(in_real_time(Counted::InFlight, config.in_flight));
     terms
 }
 
-/// `(1+ρ) · [ Σ by the holder's clock / (1−ρ) + Σ in true time ]`, each division rounded up.
+/// Evaluates `(1+ρ) · [ Σ terms on the holder's clock / (1−ρ) + Σ terms in real time ]`. Each division rounds up.
 fn sum(terms: &[Term], drift_ppm: u32) -> Duration {
     const WHOLE: u128 = 1_000_000;
     let drift = u128::from(drift_ppm);
@@ -259,9 +268,9 @@ fn sum(terms: &[Term], drift_ppm: u32) -> Duration {
         let counted = terms.iter().filter(|term| term.by_holder == by_holder);
         counted.map(|term| term.span.as_nanos() * u128::from(term.times)).sum()
     };
-    let true_ns = (total(true) * WHOLE).div_ceil(WHOLE - drift) + total(false);
-    let ns = (true_ns * (WHOLE + drift)).div_ceil(WHOLE);
-    // More than 500 billion years: as good as the rest of time.
+    let real_ns = (total(true) * WHOLE).div_ceil(WHOLE - drift) + total(false);
+    let ns = (real_ns * (WHOLE + drift)).div_ceil(WHOLE);
+    // Saturate if the seconds overflow `u64`, which is more than 500 billion years.
     u64::try_from(ns / 1_000_000_000).map_or(Duration::MAX, |secs| {
         Duration::new(secs, u32::try_from(ns % 1_000_000_000).unwrap_or_default())
     })

@@ -1,48 +1,49 @@
-//! The clocks of the others, as witnesses of this node's own.
+//! Uses the clocks of peers to verify that a wait measured on the local clock has really elapsed.
 //!
-//! A leader waits on its own CLOCK_BOOTTIME. A clock source can fail: a hypervisor sets its guests' clocks
-//! after a migration, a counter is not as constant as it was thought to be. If the leader's jumps ahead, its
-//! waits end too early, and two nodes would run one group.
+//! The leader measures takeover waits on its own CLOCK_BOOTTIME. A clock source can fail: a hypervisor may set a
+//! guest's clock after a migration, or a hardware counter may not run at a constant rate. If the leader's clock jumped
+//! ahead, a wait would end too early and two nodes would run the same group.
 //!
-//! Heartbeats carry their sender's clock. The difference between the moment at which one arrives, on this
-//! node's clock, and the moment at which it was sent, on the sender's, is a constant and the time that it was
-//! under way. If this node's clock jumps ahead by J, the difference grows by J, for all heartbeats of all others. A
-//! heartbeat that was late looks the same, but the next one does not. So nothing needs to be decided about what
-//! was seen: **a wait is over when a heartbeat has arrived after its end, later by as much as the difference has
-//! grown since its beginning** ([`Clocks::confirm`]). Usually that is the next heartbeat of anybody.
+//! Each heartbeat carries the sender's clock. Its *offset* is the arrival time on the local clock minus the send time
+//! on the sender's clock, which equals a constant plus the transit time. If the local clock jumps ahead by J, the
+//! offset of every later heartbeat from every peer grows by J. A delayed heartbeat looks the same, but the next one
+//! does not, so the two cases need not be distinguished. **A wait has elapsed once a heartbeat arrives after its end,
+//! where the end is postponed by the growth of the offset since the wait started** ([`PeerClocks::confirms_elapsed`]).
+//! Normally that is the next heartbeat from any peer.
 //!
-//! The other way round, a voter whose clock jumped ahead would call its last answer to an older leader older
-//! than it is. The difference shrinks then, and such a voter's word is not used ([`Clocks::vouch`]).
+//! Conversely, a voter whose clock jumped ahead would overstate the age of its last response to a previous leader. Its
+//! offset shrinks in that case, and its report is ignored ([`PeerClocks::is_report_credible`]).
 //!
-//! What is not noticed: a jump by less than the least time that heartbeats are under way, some tenths of a
-//! millisecond; and two clocks that jump within one wait, the leader's and that of who confirms. All clocks of a
-//! cluster together cannot tell a jump of all of them from time that has passed.
+//! Two cases are not detected: a jump smaller than the minimum transit time of a heartbeat (a few tenths of a
+//! millisecond), and jumps of both the leader's and the confirming peer's clock during one wait. If all clocks in a
+//! cluster jump together, the jump is indistinguishable from elapsed time.
 
 use model::{Incarnation, Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The least difference is kept for each of so many spans of [`SPAN`]. What was longer ago counts from the oldest.
+/// The number of buckets kept per peer. Each stores the minimum offset during one [`BUCKET_DURATION`]. Earlier times
+/// use the offset of the oldest bucket.
 const SPANS: usize = 64;
 const SPAN: Duration = Duration::from_secs(1);
 
-/// What a difference was at a moment is the least of the spans that began so long before it: long enough that one
-/// heartbeat among them was not held up, and so short that clocks do not drift apart noticeably.
+/// The offset at a given time is the minimum over the buckets that started within this window before it. The window is
+/// long enough to contain an undelayed heartbeat, and short enough for clock drift to be negligible.
 const BEFORE: Duration = Duration::from_secs(3);
 
-/// Of so many heartbeats, one was not held up.
+/// Among this many heartbeats, at least one is assumed not to have been delayed.
 const ENOUGH: u32 = 4;
 
-/// If they arrived so far apart: those that waited for a node that stood still arrive all at once. Less than any
-/// profile's interval.
+/// Heartbeats are separate samples only if they arrive at least this far apart, because heartbeats that were queued
+/// during a local stall arrive in a burst. Shorter than the heartbeat interval of every profile.
 const APART: Duration = Duration::from_millis(10);
 
 const MILLION: u32 = 1_000_000;
 
-/// A voter's clock that gained more than this on ours has run ahead. The in-flight time of every profile is more.
+/// A voter's clock has jumped if it gained more than this on the local clock. Less than every profile's in-flight time.
 const TOLERANCE_NS: i128 = 10_000_000;
 
-/// The clocks of the other nodes, as far as they are known.
+/// The observed clock offsets of the other nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Clocks {
     drift_ppm: u32,
@@ -54,18 +55,18 @@ struct Peer {
     life: Incarnation,
     spans: VecDeque<Span>,
     latest: Difference,
-    /// There were spans before those.
+    /// Whether older buckets have been discarded.
     is_older: bool,
 }
 
-/// Between the clocks, in nanoseconds, as of a moment of this node's.
+/// The local clock minus a peer's clock, in nanoseconds, as of the local time `at`.
 #[derive(Debug, Clone, Copy)]
 struct Difference {
     at: Moment,
     ns: i128,
 }
 
-/// Some heartbeats in a row.
+/// A summary of consecutive heartbeats.
 #[derive(Debug, Clone, Copy)]
 struct Span {
     began: Moment,
@@ -75,30 +76,30 @@ struct Span {
 }
 
 impl Clocks {
-    /// Nothing is known yet. `drift_ppm` is by how much any clock may be too fast or too slow, in millionths, as in
-    /// [`crate::Figures::drift_ppm`].
+    /// Creates an empty history. `drift_ppm` is the maximum drift of any clock in either direction, in parts per
+    /// million, as in [`crate::LeaseConfig::drift_ppm`].
     #[must_use]
     pub fn new(drift_ppm: u32) -> Self {
         Self { drift_ppm, peers: BTreeMap::new() }
     }
 
-    /// A heartbeat of that life of a node has arrived; `now` is read after that, and `theirs` was read on that
-    /// node's clock before it was sent.
-    pub fn observe(&mut self, now: Moment, node: NodeId, life: Incarnation, theirs: Moment) {
-        let heard = Difference { at: now, ns: ns(now) - ns(theirs) };
-        let peer = self.peers.entry(node).or_insert_with(|| Peer::new(life, heard));
-        if peer.life != life {
-            // A machine that was started again counts from nothing.
-            *peer = Peer::new(life, heard);
+    /// Records a heartbeat from an incarnation of `node`. `now` must be read after it arrived. `peer_clock` was read on
+    /// the sender's clock before it was sent.
+    pub fn observe(&mut self, now: Moment, node: NodeId, incarnation: Incarnation, peer_clock: Moment) {
+        let offset = Difference { at: now, ns: ns(now) - ns(peer_clock) };
+        let peer = self.peers.entry(node).or_insert_with(|| Peer::new(incarnation, offset));
+        if peer.life != incarnation {
+            // After a reboot the peer's clock restarts at zero, so the old offsets are invalid.
+            *peer = Peer::new(incarnation, offset);
         }
-        peer.latest = heard;
+        peer.latest = offset;
         match peer.spans.back_mut() {
-            Some(span) if now.since(span.began) < SPAN => {
-                *span = Span {
-                    began: span.began,
+            Some(bucket) if now.since(bucket.began) < SPAN => {
+                *bucket = Span {
+                    began: bucket.began,
                     ended: now,
-                    least_ns: heard.ns.min(span.least_ns),
-                    count: span.count + u32::from(now.since(span.ended) >= APART),
+                    least_ns: offset.ns.min(bucket.least_ns),
+                    count: bucket.count + u32::from(now.since(bucket.ended) >= APART),
                 };
             }
             _ => {
@@ -106,66 +107,66 @@ impl Clocks {
                     peer.is_older = true;
                     peer.spans.pop_front();
                 }
-                peer.spans.push_back(Span { began: now, ended: now, least_ns: heard.ns, count: 1 });
+                peer.spans.push_back(Span { began: now, ended: now, least_ns: offset.ns, count: 1 });
             }
         }
     }
 
-    /// Whether so much time has passed since that moment of this node's clock, in the eyes of one of the others;
-    /// true, if none of them was ever heard, because then there is nobody to ask.
+    /// Returns whether the clock of one of `others` confirms that `span` has elapsed since the local time `since`.
+    /// Returns `true` if no heartbeat was ever received from any of them, because no clock is available for comparison.
     #[must_use]
     pub fn confirm(&self, since: Moment, span: Duration, others: impl IntoIterator<Item = NodeId>) -> bool {
         let mut known = others.into_iter().filter_map(|node| self.peers.get(&node)).peekable();
         known.peek().is_none() || known.any(|peer| peer.confirms(since, span, self.drift_ppm))
     }
 
-    /// Whether a span that a node has measured on its clock, and told at the moment `told` of this one's, does not
-    /// begin later than at `since`: its clock has not gained on this one's, as a later heartbeat of it shows. True
-    /// for one that was never heard.
+    /// Returns whether an interval that `node` measured on its own clock can be trusted to start no later than `since`.
+    /// The report arrived at the local time `reported_at`. A later heartbeat must show that the node's clock has not
+    /// gained on the local clock. Returns `true` if no heartbeat was ever received from the node.
     #[must_use]
-    pub fn vouch(&self, node: NodeId, since: Moment, told: Moment) -> bool {
+    pub fn vouch(&self, node: NodeId, since: Moment, reported_at: Moment) -> bool {
         let Some(peer) = self.peers.get(&node) else { return true };
-        let least = peer.least_since(since, peer.latest.ns);
-        peer.latest.at > told && peer.as_of(since).ns - least <= TOLERANCE_NS
+        let min_offset = peer.least_since(since, peer.latest.ns);
+        peer.latest.at > reported_at && peer.as_of(since).ns - min_offset <= TOLERANCE_NS
     }
 }
 
 impl Peer {
-    fn new(life: Incarnation, heard: Difference) -> Self {
-        Self { life, spans: VecDeque::new(), latest: heard, is_older: false }
+    fn new(incarnation: Incarnation, offset: Difference) -> Self {
+        Self { life: incarnation, spans: VecDeque::new(), latest: offset, is_older: false }
     }
 
-    /// The difference as it was at that moment; or as it was at the first one after it at which it is known.
+    /// Returns the offset at `moment`, or at the first later time for which there are enough samples.
     fn as_of(&self, moment: Moment) -> Difference {
         if let Some(oldest) = self.spans.front().filter(|oldest| self.is_older && oldest.began > moment) {
             return Difference { at: moment, ns: oldest.least_ns };
         }
-        let near = |span: &&Span| span.began > moment || moment.since(span.began) <= BEFORE;
+        let near = |bucket: &&Span| bucket.began > moment || moment.since(bucket.began) <= BEFORE;
         let (mut count, mut known) = (0, Difference { at: moment, ns: i128::MAX });
-        for span in self.spans.iter().filter(near) {
-            if span.began > moment {
+        for bucket in self.spans.iter().filter(near) {
+            if bucket.began > moment {
                 if count >= ENOUGH {
                     break;
                 }
-                known.at = span.ended;
+                known.at = bucket.ended;
             }
-            known.ns = span.least_ns.min(known.ns);
-            count += span.count;
+            known.ns = bucket.least_ns.min(known.ns);
+            count += bucket.count;
         }
         if count >= ENOUGH { known } else { self.latest }
     }
 
-    fn least_since(&self, moment: Moment, least: i128) -> i128 {
-        let later = self.spans.iter().filter(|span| span.began > moment).map(|span| span.least_ns);
-        later.fold(least, i128::min)
+    fn least_since(&self, moment: Moment, min_offset: i128) -> i128 {
+        let later = self.spans.iter().filter(|bucket| bucket.began > moment).map(|bucket| bucket.least_ns);
+        later.fold(min_offset, i128::min)
     }
 
     fn confirms(&self, since: Moment, wait: Duration, drift_ppm: u32) -> bool {
-        // Of what was before the first heartbeats, nobody knows how long it lasted.
+        // Time before the first heartbeats cannot be verified, so the wait starts at `then.at`.
         let then = self.as_of(since);
-        // What is less later on was right before, too: this node's jumps ahead only add to it.
+        // A smaller offset seen later also applies to the start, because local forward jumps only increase the offset.
         let gained = u64::try_from(self.latest.ns - self.least_since(since, then.ns)).unwrap_or(0);
-        // The other's clock may have gained on this one meanwhile, which hides as much of a jump.
+        // Drift may have advanced the peer's clock relative to ours, which masks a local jump of the same size.
         let ppm = drift_ppm.min(MILLION / 2);
         let hidden = (self.latest.at.since(then.at) + BEFORE) * 2 * ppm / (MILLION - ppm);
         self.latest.at >= then.at.plus(wait).plus(Duration::from_nanos(gained)).plus(hidden)

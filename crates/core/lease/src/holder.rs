@@ -1,28 +1,32 @@
-//! The node's side: what may be open here, until when, and what has to be closed.
+//! The node's side of the lease protocol: tracks which gates may be open, their deadlines, and which must be closed.
 //!
-//! The daemon drives it; gates and monitors carry out what it says, by themselves where the daemon cannot:
-//! every deadline is an absolute [`Moment`] of this machine, so a late write opens nothing.
+//! The daemon drives this state machine. Gates and resource monitors enforce its deadlines, even if the daemon stalls.
+//! Every deadline is an absolute [`Moment`] on the local clock, so a delayed write cannot extend it.
 //!
-//! * With each heartbeat: [`Holder::expire`], then [`Holder::ask`], and the request is sent.
-//! * A grant has come: [`Holder::granted`], then [`Holder::refresh`], which says what to write into the gates
-//!   and to tell the monitors.
-//! * The database has changed here: [`Holder::applied`], then [`Holder::expire`] and [`Holder::refresh`].
-//! * A group is to start: [`Holder::open`], first of all. It is stopped: [`Holder::closed`], last of all,
-//!   and then its ownership may be released.
-//! * After a restart: [`Holder::adopt`] each gate that stands.
+//! * On each heartbeat: call [`LeaseHolder::mark_for_closing`], then [`LeaseHolder::create_request`], and send the
+//!   request.
+//! * When a grant arrives: call [`LeaseHolder::handle_grant`], then [`LeaseHolder::extend_deadlines`], which returns
+//!   the deadlines to write to the gates and send to the monitors.
+//! * When the applied database changes: call [`LeaseHolder::apply_ownerships`], then
+//!   [`LeaseHolder::mark_for_closing`] and [`LeaseHolder::extend_deadlines`].
+//! * To start a group: call [`LeaseHolder::open`] first. After stopping it, call [`LeaseHolder::confirm_closed`] last.
+//!   Only then may its ownership be released.
+//! * After a daemon restart: call [`LeaseHolder::adopt_gate`] for each existing gate.
 //!
-//! The rules it keeps:
+//! Invariants:
 //!
-//! * A lease counts from the moment before its request was sent. Grants may be late, repeated or out of
-//!   order: each one speaks for itself, and the latest request counts.
-//! * A grant counts only once this node has applied what it names, and covers what this node owns then. So
-//!   nobody revives what he lost while he was cut off, and a new ownership needs no new grant.
-//! * What has expired is not revived: it is closed, and then opened anew. The monitors have stopped it by
-//!   then, and nobody has to guess how far.
-//! * No generation is opened before every older one here is closed.
-//! * What ran before a restart goes on until the deadline it had, and is prolonged only by a grant of this
-//!   life for the same generation.
-//! * A node whose clock stood still for longer than its successor waits closes everything before it acts.
+//! * A lease starts just before its request was sent. Grants may be delayed, duplicated or reordered: each is
+//!   self-contained, and the one for the latest request applies.
+//! * A grant is valid only after this node has applied the revision that it names, and it covers the groups that this
+//!   node then owns. So a node cannot resume a group that it lost during a partition, and a new ownership needs no new
+//!   grant.
+//! * An expired ownership is never extended. It must be closed and opened again, because the monitors have already
+//!   started to stop the group and their progress is unknown.
+//! * A generation is opened only after every older generation of the group on this node is closed.
+//! * A group that was running before a daemon restart keeps its deadline. Only a grant for the current incarnation
+//!   extends it, and only in the same generation.
+//! * If the local clock was paused for longer than the takeover wait allows for, the node closes all gates before it
+//!   does anything else.
 
 use crate::Pair;
 use crate::pause::{Exchange, PauseWatch};
@@ -32,70 +36,70 @@ use model::{Generation, GroupName, Incarnation, Moment, NodeId, Revision};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The rights to run groups on a node, in one life of its daemon.
+/// The lease state of a node during one incarnation of its daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Holder {
     settings: Settings,
     node: NodeId,
     incarnation: Incarnation,
     last_number: u64,
-    /// When each request that may still be answered was sent.
+    /// The send time of each outstanding request, by request number.
     asked: BTreeMap<u64, Moment>,
-    /// Grants that name what is not applied here yet, and until when they last.
+    /// The revision and expiry time of each grant whose revision has not been applied locally yet.
     waiting: Vec<(Revision, Moment)>,
-    /// Until when this node has its lease.
+    /// The expiry time of this node's lease.
     until: Option<Moment>,
-    /// The revision that is applied here, and what this node owns as of it.
+    /// The applied revision, and the groups that this node owns at that revision.
     owned: Option<(Revision, BTreeMap<GroupName, Generation>)>,
-    /// What may have effects here.
+    /// The ownerships that may currently have effects on this node.
     here: BTreeMap<Pair, Here>,
     pauses: PauseWatch,
 }
 
-/// Something that may have effects.
+/// The state of an ownership that has been opened or adopted, and not yet confirmed closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Here {
-    /// The deadline that its gate and its monitor have.
+    /// The deadline given to its gate and its resource monitor.
     until: Moment,
-    /// It has to be closed, whatever comes.
+    /// Whether it must be closed. No later grant clears this flag.
     closing: bool,
 }
 
-/// The effect of a grant.
+/// The result of processing a grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Granted {
-    /// This node has its lease until then.
+    /// The lease is valid until this time.
     Until(Moment),
-    /// It will count as soon as this revision is applied here.
+    /// The grant takes effect once this revision is applied locally.
     Waits(Revision),
-    /// It is for another life, for no request, for one that a later grant has overtaken, or too late.
+    /// The grant has expired, or is for another incarnation, an unknown request or a superseded request.
     Useless,
-    /// This node's clock stood still for so long at least. Everything here has to be closed: see
-    /// [`Holder::expire`].
+    /// The local clock was paused for at least this long. All gates must be closed: see
+    /// [`LeaseHolder::mark_for_closing`].
     Paused(Duration),
 }
 
-/// The reasons for which a group must not be opened.
+/// The reason why the gate of a group must not be opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// There is no lease at the moment.
-    #[error("{0} is not opened: this node has no lease; it needs a leader with a quorum")]
+    /// The node has no valid lease.
+    #[error("cannot start {0}: this node has no valid lease, and a lease requires a leader with a quorum")]
     NoLease(Pair),
-    /// It is not this node's, or no more, or not yet.
-    #[error("{0} is not opened: this node does not own it in that generation")]
+    /// The node does not own the group in this generation, or has not had a lease in this incarnation yet.
+    #[error("cannot start {0}: this node does not own that generation of the group")]
     NotOwned(Pair),
-    /// Something of the group is here that has to be closed first.
-    #[error("{wanted} is not opened: {first} has to be closed first")]
+    /// Another generation of the group, or an expired opening of the same one, must be closed first.
+    #[error("cannot start {wanted}: {first} must be stopped first")]
     NotClosed {
-        /// What is asked for.
+        /// The ownership to be opened.
         wanted: Pair,
-        /// What is still here.
+        /// The ownership that is still open.
         first: Pair,
     },
 }
 
 impl Holder {
-    /// A life of a daemon begins, with nothing. `incarnation` was never used before.
+    /// Creates the state for a new daemon, without a lease. `incarnation` must never have been used before.
     #[must_use]
     pub fn new(node: NodeId, incarnation: Incarnation, settings: Settings) -> Self {
         Self {
@@ -112,12 +116,12 @@ impl Holder {
         }
     }
 
-    /// The settings have changed. What is granted stays granted.
+    /// Replaces the settings. Existing grants remain valid.
     pub fn set_settings(&mut self, settings: Settings) {
         self.settings = settings;
     }
 
-    /// A request to be sent. `now` is read before: the lease counts from it.
+    /// Returns a new request to send. `now` must be read before sending, because the lease starts at `now`.
     pub fn ask(&mut self, now: Moment) -> LeaseRequest {
         self.last_number += 1;
         self.asked.retain(|_, sent| sent.plus(LEASE_MAX) > now);
@@ -125,7 +129,7 @@ impl Holder {
         LeaseRequest { node: self.node, incarnation: self.incarnation, number: self.last_number }
     }
 
-    /// A grant has arrived; `now` is read after that.
+    /// Processes a grant. `now` must be read after the grant arrived.
     pub fn granted(&mut self, now: Moment, grant: &LeaseGrant) -> Granted {
         let LeaseRequest { node, incarnation, number } = grant.request;
         if (node, incarnation) != (self.node, self.incarnation) {
@@ -140,7 +144,7 @@ impl Holder {
             self.stood_still(now);
             return Granted::Paused(paused);
         }
-        // Earlier requests can give nothing that this one does not.
+        // This grant supersedes all earlier requests.
         self.asked = self.asked.split_off(&(number + 1));
         let until = sent.plus(lease);
         if until <= now {
@@ -154,7 +158,7 @@ impl Holder {
         Granted::Until(self.prolong(until))
     }
 
-    /// This node has applied `revision`, as of which it holds these groups in these generations.
+    /// Records that this node has applied `revision`, at which it holds `owned`. An older revision is ignored.
     pub fn applied(&mut self, revision: Revision, owned: BTreeMap<GroupName, Generation>) {
         if self.owned.as_ref().is_some_and(|(applied, _)| *applied > revision) {
             return;
@@ -168,111 +172,112 @@ impl Holder {
         }
     }
 
-    /// A gate stands since before this life, with a deadline that its kernel enforces: what is behind it
-    /// goes on until then.
-    pub fn adopt(&mut self, now: Moment, pair: Pair, deadline: Moment) {
-        // Nobody can have been granted more than the longest lease from now.
+    /// Adopts a gate left by a previous incarnation. The group may keep running until `deadline`, which the kernel
+    /// enforces. If the deadline has passed or is implausible, the gate is marked for closing.
+    pub fn adopt(&mut self, now: Moment, ownership: Pair, deadline: Moment) {
+        // No grant can produce a deadline more than the maximum lease duration from now.
         let credible = deadline > now && deadline <= now.plus(LEASE_MAX);
         let until = if credible { deadline } else { now };
-        self.here.insert(pair, Here { until, closing: !credible });
+        self.here.insert(ownership, Here { until, closing: !credible });
     }
 
-    /// Something is about to start: the deadline that its gate and its monitor get first.
+    /// Authorizes the start of a group, and returns the initial deadline for its gate and its resource monitor.
     ///
     /// # Errors
-    /// It must not start.
-    pub fn open(&mut self, now: Moment, pair: &Pair) -> Result<Moment, Refusal> {
-        if !self.owns(pair) {
-            return Err(Refusal::NotOwned(pair.clone()));
+    /// Fails if the group must not start: it is not owned, the lease is not valid, or an earlier opening is not closed.
+    pub fn open(&mut self, now: Moment, ownership: &Pair) -> Result<Moment, Refusal> {
+        if !self.owns(ownership) {
+            return Err(Refusal::NotOwned(ownership.clone()));
         }
         let until = self.until.filter(|until| *until > now);
-        let until = until.ok_or_else(|| Refusal::NoLease(pair.clone()))?;
-        let in_the_way = |(other, here): &(&Pair, &Here)| {
-            other.group == pair.group && (*other != pair || here.closing || here.until <= now)
+        let until = until.ok_or_else(|| Refusal::NoLease(ownership.clone()))?;
+        let is_conflicting = |(other, gate): &(&Pair, &Here)| {
+            other.group == ownership.group && (*other != ownership || gate.closing || gate.until <= now)
         };
-        if let Some((first, _)) = self.here.iter().find(in_the_way) {
-            return Err(Refusal::NotClosed { wanted: pair.clone(), first: first.clone() });
+        if let Some((first, _)) = self.here.iter().find(is_conflicting) {
+            return Err(Refusal::NotClosed { wanted: ownership.clone(), first: first.clone() });
         }
-        self.here.insert(pair.clone(), Here { until, closing: false });
+        self.here.insert(ownership.clone(), Here { until, closing: false });
         Ok(until)
     }
 
-    /// The deadlines to put into gates and to tell monitors, of all that goes on.
+    /// Extends the deadline of every open, unexpired and still owned group to the lease expiry. Returns the deadlines
+    /// to write to the gates and send to the monitors.
     pub fn refresh(&mut self, now: Moment) -> Vec<(Pair, Moment)> {
         let Some(until) = self.until.filter(|until| *until > now) else { return Vec::new() };
         let Some((_, owned)) = &self.owned else { return Vec::new() };
-        let goes_on = |(pair, here): &(&Pair, &mut Here)| {
-            !here.closing && here.until > now && owned.get(&pair.group) == Some(&pair.generation)
+        let is_extendable = |(ownership, gate): &(&Pair, &mut Here)| {
+            !gate.closing && gate.until > now && owned.get(&ownership.group) == Some(&ownership.generation)
         };
-        let each = self.here.iter_mut().filter(goes_on);
-        each.map(|(pair, here)| {
-            here.until = here.until.max(until);
-            (pair.clone(), here.until)
+        let extendable = self.here.iter_mut().filter(is_extendable);
+        extendable.map(|(ownership, gate)| {
+            gate.until = gate.until.max(until);
+            (ownership.clone(), gate.until)
         })
         .collect()
     }
 
-    /// What has to be closed: what has expired, and what is not this node's any more. It is named until it
-    /// is [`Self::closed`], and is not prolonged meanwhile.
+    /// Marks and returns the ownerships that must be closed because they have expired or were lost. Each is returned
+    /// by every call until [`Self::confirm_closed`], and is not extended in the meantime.
     pub fn expire(&mut self, now: Moment) -> Vec<Pair> {
         let mut close = Vec::new();
-        for (pair, here) in &mut self.here {
-            // Before the first lease of this life, what is applied here may be old.
+        for (ownership, gate) in &mut self.here {
+            // Until this incarnation has had a lease, the applied state may be stale.
             let known = self.owned.as_ref().filter(|_| self.until.is_some());
-            let lost = known.is_some_and(|(_, owned)| owned.get(&pair.group) != Some(&pair.generation));
-            here.closing |= lost || here.until <= now;
-            if here.closing {
-                close.push(pair.clone());
+            let lost = known.is_some_and(|(_, owned)| owned.get(&ownership.group) != Some(&ownership.generation));
+            gate.closing |= lost || gate.until <= now;
+            if gate.closing {
+                close.push(ownership.clone());
             }
         }
         close
     }
 
-    /// Something is closed: its gate first, then its processes ended and their connections destroyed. Only
-    /// then may its ownership be released.
-    pub fn closed(&mut self, pair: &Pair) {
-        self.here.remove(pair);
+    /// Records that an ownership is closed: first its gate was closed, then its processes were terminated and their
+    /// connections destroyed. Only then may the ownership be released.
+    pub fn closed(&mut self, ownership: &Pair) {
+        self.here.remove(ownership);
     }
 
-    /// What is past its deadline and not closed yet.
+    /// Returns the ownerships that are past their deadline and not yet confirmed closed.
     pub fn overdue(&self, now: Moment) -> impl Iterator<Item = &Pair> {
-        self.here.iter().filter(move |(_, here)| here.until <= now).map(|(pair, _)| pair)
+        self.here.iter().filter(move |(_, gate)| gate.until <= now).map(|(ownership, _)| ownership)
     }
 
-    /// Until when what is here of a group may have effects; nothing: none of it is here. For what only a watchdog
-    /// protects, it must not be fed after that before it is [`Self::closed`].
+    /// Returns the time until which `group` may have effects on this node, or `None` if it is not open here. If only a
+    /// watchdog protects the group, the watchdog must not be fed after that time until [`Self::confirm_closed`].
     ///
-    /// What a life before this one left may go on until a deadline that this life does not know: only a lease of this
-    /// life counts.
+    /// The result is capped by the lease of the current incarnation, because the deadline of a group left by a previous
+    /// incarnation may be unknown.
     #[must_use]
     pub fn deadline(&self, group: &GroupName) -> Option<Moment> {
-        let here = self.here.iter().filter(|(pair, _)| pair.group == *group);
-        let until = here.map(|(_, here)| here.until).min()?;
+        let gates = self.here.iter().filter(|(ownership, _)| ownership.group == *group);
+        let until = gates.map(|(_, gate)| gate.until).min()?;
         Some(until.min(self.until.unwrap_or_default()))
     }
 
-    /// Until when this node has its lease; nothing: it has had none in this life.
+    /// Returns the expiry time of the lease, or `None` if this incarnation has not had a lease.
     #[must_use]
     pub fn until(&self) -> Option<Moment> {
         self.until
     }
 
-    /// How much is left of the lease.
+    /// Returns the remaining duration of the lease.
     #[must_use]
     pub fn remaining(&self, now: Moment) -> Duration {
         self.until.map_or(Duration::ZERO, |until| until.since(now))
     }
 
-    fn owns(&self, pair: &Pair) -> bool {
+    fn owns(&self, ownership: &Pair) -> bool {
         let owned = self.owned.as_ref().filter(|_| self.until.is_some());
-        owned.and_then(|(_, owned)| owned.get(&pair.group)) == Some(&pair.generation)
+        owned.and_then(|(_, owned)| owned.get(&ownership.group)) == Some(&ownership.generation)
     }
 
     fn prolong(&mut self, until: Moment) -> Moment {
         *self.until.insert(self.until.map_or(until, |before| before.max(until)))
     }
 
-    /// All that was counted on this node's clock lasted longer than it should have.
+    /// Invalidates the lease and all deadlines after a clock pause, which made them last too long in real time.
     fn stood_still(&mut self, now: Moment) {
         self.asked.clear();
         self.waiting.clear();
@@ -280,8 +285,8 @@ impl Holder {
         if let Some(until) = &mut self.until {
             *until = now.min(*until);
         }
-        for here in self.here.values_mut() {
-            *here = Here { until: now.min(here.until), closing: true };
+        for gate in self.here.values_mut() {
+            *gate = Here { until: now.min(gate.until), closing: true };
         }
     }
 }

@@ -1,39 +1,45 @@
-//! Leases and the right to run: when a node may, until when, and when its successor may. Pure decisions.
+//! The lease protocol: decides how long a node may run a group, and when another node may take the group over.
 //!
-//! A node may run a group only under a *grant*, which its leader renews with a quorum behind it. If node or
-//! leader or network fail, nobody has to be reached for anything: the node's own kernel and monitors stop
-//! the group when the lease ends, and the leader knows when that is at the latest. Everything here comes in
-//! as values and goes out as values; time is a [`model::Moment`] that the caller has read from
-//! CLOCK_BOOTTIME, and spans between the moments of one machine are all that ever counts.
+//! A node may run a group only under a lease, which the leader grants and renews with the confirmation of a quorum.
+//! If the node, the leader or the network fails, safety requires no communication: the node's own kernel and resource
+//! monitors stop the group when the lease expires, and the leader knows an upper bound for that time.
 //!
-//! * [`settings`]: the figures, and the inequalities that must hold between them.
-//! * [`bound`]: how long a successor waits for each kind of protection, and the sum that says so.
-//! * [`holder`]: the node's side. What may be open, until when; what has to be closed.
-//! * [`authority`]: the leader's side. Who is granted what; when may somebody else have it.
-//! * [`clocks`]: the others' clocks, by which a leader notices that its own has jumped.
-//! * [`voter`]: the voters' side: what they remember of former leaders, for the next one.
+//! The crate is pure: all inputs and outputs are values. Time is a [`model::Moment`] that the caller reads from
+//! CLOCK_BOOTTIME. The protocol uses only intervals measured on one machine, so clocks need not be synchronized.
+//!
+//! * [`settings`]: the timing parameters, and the inequalities that must hold between them.
+//! * [`bound`]: the takeover wait for each kind of protection, with the terms of its formula.
+//! * [`holder`]: the node's side. Tracks which gates may be open, their deadlines, and which must be closed.
+//! * [`authority`]: the leader's side. Issues grants, and decides when a revoked group may be taken over.
+//! * [`clocks`]: uses the clocks of peers to detect a forward jump of the leader's clock.
+//! * [`voter`]: the voter's side. Records the last response to a previous leader, and reports it to the next one.
 //!
 //! ```text
 //!   holder                          leader (authority)                       voters
-//!   s := clock                      a := clock, after it arrived
-//!     |------- LeaseRequest ------>|  a heartbeat round begun after it --->|  Voter::hears, then answer
+//!   s := clock                      a := clock, read after arrival
+//!     |------- LeaseRequest ------>|--- heartbeat round started after a -->|  record the message, then respond
 //!     |                            |<------------ a majority --------------|
-//!     |<------ LeaseGrant ---------|  D counts from a
-//!   effective until s + L          successor from a + D, once the revocation is applied
+//!     |<------ LeaseGrant ---------|  the takeover wait D starts at a
+//!   effective until s + L          takeover from a + D, once the revocation is applied
 //! ```
 //!
-//! Why it holds: s is before a in true time, whatever was delayed, lost or repeated. Whoever grants has
-//! asked a majority after a; whoever leads next hears from a majority when that was, and the two majorities
-//! share a voter. A pair (group, generation) whose revocation is committed is in no later grant, since a
-//! grant counts only for a node that has applied what its leader had applied.
+//! # Safety argument
 //!
-//! What must be true around it, and is the caller's: `s` is read before the request is sent, and `a` after
-//! it has arrived; gates are written with absolute deadlines, in order, and closed before anything is called
-//! released; a successor is made the owner by a committed entry and starts when it has applied that.
+//! * `s` precedes `a` in real time, regardless of delayed, lost or duplicated messages.
+//! * A leader issues a grant only after a majority has responded to a round that started after `a`. The next leader
+//!   learns from a majority when each voter last responded, and the two majorities share a voter.
+//! * A grant issued after a revocation was applied does not cover the revoked [`GroupGeneration`], because a grant is
+//!   valid only on a node that has applied the ownership changes that the leader had applied.
 //!
-//! What it deliberately does not do: it detects no failures (crate `membership`), chooses nobody (crate
-//! `planner`), commits nothing (crate `store`), and remembers nothing over a restart. Read next:
-//! [`holder`], then [`authority`]; `tests/model.rs` checks every step of them against each other.
+//! # Obligations of the caller
+//!
+//! * Read `s` before the request is sent, and `a` after the request has arrived.
+//! * Write gates with absolute deadlines and in order. Close a gate before its ownership is reported as released.
+//! * Assign the new owner with a committed log entry. The new owner starts only after it has applied that entry.
+//!
+//! This crate does not detect failures (see `membership`), choose owners (`planner`) or commit entries (`store`), and
+//! it keeps no state across a restart. Read [`holder`] next, then [`authority`]. The model check in `tests/model/`
+//! explores every interleaving of their steps in a small cluster; `tests/simulation/` runs them under random faults.
 
 pub mod authority;
 pub mod bound;
@@ -55,12 +61,12 @@ pub use voter::{Deposed, Voter};
 use model::{Generation, GroupName};
 use std::fmt;
 
-/// A group in one ownership. Another owner, or the same one later, has it in another generation.
+/// Identifies one ownership of a group. Every new ownership, even by the same node, has a new generation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Pair {
-    /// The group that is owned.
+    /// The owned group.
     pub group: GroupName,
-    /// Which ownership of it.
+    /// The generation of the ownership.
     pub generation: Generation,
 }
 

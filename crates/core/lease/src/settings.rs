@@ -1,113 +1,144 @@
-//! The durations of leases, checked: those that would contradict each other are refused.
+//! The timing parameters of leases, and their validation.
 //!
-//! Where they come from: the profile's timers (crate `membership`, `timers`), and what the administrator
-//! assumes in words. A refusal names the inequality that does not hold, with its numbers.
+//! The values come from the timers of the profile (`membership::timers`) and from the assumptions in the cluster
+//! configuration. A validation error states the violated inequality with its numbers.
 
 use model::desired::StallPolicy;
+use std::fmt;
 use std::time::Duration;
 
-/// How far a clock may run ahead or behind, in millionths. Quartz crystals drift by 100 at most over their
-/// whole range of temperature, and NTP slews a clock by no more than 500 more; the rest is reserve.
+/// The maximum drift of a clock in either direction, in parts per million. Quartz crystals drift by at most 100 ppm
+/// over their temperature range, and NTP slews a clock by at most another 500 ppm. The rest is a safety margin.
 pub const DRIFT_PPM: u32 = 1_000;
 
-/// A longer lease is a mistake: nothing would be taken over for so long. It also tells a credible deadline,
-/// found in a gate after a restart, from nonsense.
+/// The maximum lease duration. A longer lease is a configuration error, because no takeover can start before it
+/// expires. Also used to reject an implausible deadline found in a gate after a daemon restart.
 pub const LEASE_MAX: Duration = Duration::from_secs(60);
 
-/// Half of all time. Anything near it is no clock, and `1 − ρ` has to stay well above zero.
+/// The exclusive upper limit for clock drift, 50 %. No real clock comes close, and `1 − ρ` must stay well above zero.
 const DRIFT_PPM_MAX: u32 = 500_000;
 
-/// As for `assume_below`: whoever assumes more wants no automatic takeover.
+/// The upper limit for `assume_pause_below`, as for `assume_below`. A longer wait defeats automatic takeover.
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
-/// The figures, as they come.
+/// The timing parameters of leases, before validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Figures {
-    /// Between two heartbeats, which is how often a node asks for its lease.
+    /// The heartbeat interval, which is also the interval between lease requests.
     pub heartbeat: Duration,
-    /// The longest time without a leader after which an election is called.
+    /// The maximum election timeout.
     pub election_max: Duration,
-    /// How long a lease lasts (L).
+    /// The lease duration (L).
     pub lease: Duration,
-    /// How long what a node has sent may still have an effect (ε).
+    /// The maximum time after sending for which a node's packets can still have an effect (ε).
     pub in_flight: Duration,
-    /// How far clocks may drift (ρ), in millionths: [`DRIFT_PPM`].
+    /// The maximum clock drift (ρ) in parts per million, normally [`DRIFT_PPM`].
     pub drift_ppm: u32,
-    /// What may be assumed of a stalled node, for what nothing else protects.
+    /// The assumption about node stalls that applies to resources without other protection.
     pub stall_policy: StallPolicy,
-    /// The administrator vouches that no hypervisor pauses a guest for longer than this within one lease.
-    /// Nothing: he does not, and then no gate of a guest counts.
+    /// The administrator's assertion that no hypervisor pauses a guest for longer than this within one lease period.
+    /// If `None`, the takeover wait does not rely on the gate or watchdog of a guest.
     pub assume_pause_below: Option<Duration>,
 }
 
-/// Figures that agree with each other.
+/// A validated [`LeaseConfig`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Settings(Figures);
 
-/// A hardware timer that restarts its node unless it is fed.
+/// A hardware timer that resets its node unless it is fed periodically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Watchdog {
     pub(crate) timeout: Duration,
     pub(crate) granularity: Duration,
 }
 
-/// Figures contradict each other.
+/// Displays a duration in a formula or inequality, rounded up to whole milliseconds: `50 ms`, `1.453 s`.
+/// [`model::HumanDuration`] is too coarse there, because it shows both 1.299 s and 1.3 s as `1.3 s`.
+pub(crate) struct PreciseDuration(pub(crate) Duration);
+
+impl fmt::Display for PreciseDuration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ms = self.0.as_nanos().div_ceil(1_000_000);
+        if ms < 1_000 {
+            return write!(f, "{ms} ms");
+        }
+        let seconds = format!("{}.{:03}", ms / 1_000, ms % 1_000);
+        write!(f, "{} s", seconds.trim_end_matches('0').trim_end_matches('.'))
+    }
+}
+
+/// A timing parameter is out of range or inconsistent with another.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Contradiction {
-    /// A leader change would be a failover.
+    /// The lease would expire during a change of leader, and so cause a failover.
     #[error(
-        "a lease must outlast a change of leader: lease ({lease:?}) must be at least \
-         2 × election_max ({election_max:?}) + 3 × heartbeat ({heartbeat:?}) = {needed:?}"
+        "lease ({}) must be at least 2 × election_max ({}) + 3 × heartbeat ({}) = {} to outlast a change of leader",
+        PreciseDuration(*.lease),
+        PreciseDuration(*.election_max),
+        PreciseDuration(*.heartbeat),
+        PreciseDuration(*.needed)
     )]
     LeaseTooShort {
-        /// The lease.
+        /// The lease duration.
         lease: Duration,
-        /// The longest election time-out.
+        /// The maximum election timeout.
         election_max: Duration,
         /// The heartbeat interval.
         heartbeat: Duration,
-        /// The least that would do.
+        /// The minimum valid lease duration.
         needed: Duration,
     },
-    /// Nothing would ever be taken over.
-    #[error("lease ({0:?}) must be at most {LEASE_MAX:?}: nothing is taken over before it has ended")]
+    /// The lease exceeds [`LEASE_MAX`].
+    #[error(
+        "lease ({}) must be at most {}, because no takeover can start before the lease expires",
+        PreciseDuration(*.0),
+        PreciseDuration(LEASE_MAX)
+    )]
     LeaseTooLong(Duration),
-    /// A clock that runs at half or double speed is none.
+    /// The clock drift is 50 % or more.
     #[error("clock drift ({0} ppm) must be below {DRIFT_PPM_MAX} ppm")]
     Drift(u32),
-    /// Something is always under way.
-    #[error("the longest effect in flight (0s) must be more than 0s: packets are under way for some time")]
+    /// The in-flight time is zero.
+    #[error("the in-flight time must be greater than 0 s, because packets take time to arrive")]
     NothingInFlight,
-    /// An assumption that means nothing, or too much.
-    #[error("assume_pause_below ({0:?}) must be from 1ms to {PAUSE_MAX:?}")]
-    Pause(Duration),
-    /// A watchdog that would restart healthy nodes.
+    /// `assume_pause_below` is out of range.
     #[error(
-        "a watchdog must outlast two late heartbeats: its time-out ({timeout:?}) must be at least \
-         3 × heartbeat ({heartbeat:?}) + its granularity ({granularity:?}) = {needed:?}"
+        "assume_pause_below ({}) must be between 1 ms and {}",
+        PreciseDuration(*.0),
+        model::HumanDuration(PAUSE_MAX)
+    )]
+    Pause(Duration),
+    /// The watchdog would reset a healthy node.
+    #[error(
+        "watchdog timeout ({}) must be at least 3 × heartbeat ({}) + granularity ({}) = {} to tolerate two late \
+         heartbeats",
+        PreciseDuration(*.timeout),
+        PreciseDuration(*.heartbeat),
+        PreciseDuration(*.granularity),
+        PreciseDuration(*.needed)
     )]
     WatchdogTooShort {
-        /// The time-out.
+        /// The watchdog timeout.
         timeout: Duration,
-        /// The heartbeat interval, which is how often it is fed.
+        /// The heartbeat interval, at which the watchdog is fed.
         heartbeat: Duration,
-        /// How coarsely it counts.
+        /// The resolution of the watchdog's timer.
         granularity: Duration,
-        /// The least that would do.
+        /// The minimum valid timeout.
         needed: Duration,
     },
 }
 
 impl Settings {
-    /// Checks figures.
+    /// Validates the parameters.
     ///
     /// # Errors
-    /// The first inequality that does not hold.
-    pub fn new(figures: Figures) -> Result<Self, Contradiction> {
-        let Figures { heartbeat, election_max, lease, in_flight, drift_ppm, .. } = figures;
-        // The leader is missed after its own lease (election_max) and one election time-out; then its
-        // successor needs a heartbeat to have a quorum behind it, the node one to ask again, and one of
-        // the two may be lost.
+    /// Returns the first inequality that does not hold.
+    pub fn new(config: Figures) -> Result<Self, Contradiction> {
+        let Figures { heartbeat, election_max, lease, in_flight, drift_ppm, .. } = config;
+        // Voters detect a lost leader after the leader's own lease (election_max) plus one election timeout. The new
+        // leader then needs one heartbeat to confirm its quorum, and the node needs one to repeat its request. The
+        // third heartbeat allows for the loss of either.
         let needed = election_max.saturating_mul(2).saturating_add(heartbeat.saturating_mul(3));
         if lease < needed {
             return Err(Contradiction::LeaseTooShort { lease, election_max, heartbeat, needed });
@@ -121,18 +152,18 @@ impl Settings {
         if in_flight.is_zero() {
             return Err(Contradiction::NothingInFlight);
         }
-        if let Some(pause) = figures.assume_pause_below
+        if let Some(pause) = config.assume_pause_below
             && !(Duration::from_millis(1)..=PAUSE_MAX).contains(&pause)
         {
             return Err(Contradiction::Pause(pause));
         }
-        Ok(Self(figures))
+        Ok(Self(config))
     }
 
-    /// A watchdog that restarts its node `timeout` after it was last fed, or up to `granularity` later.
+    /// Validates a watchdog that resets its node `timeout` after it was last fed, or up to `granularity` later.
     ///
     /// # Errors
-    /// It would restart a node that feeds it with every heartbeat.
+    /// Fails if the watchdog could reset a node that feeds it on every heartbeat.
     pub fn watchdog(&self, timeout: Duration, granularity: Duration) -> Result<Watchdog, Contradiction> {
         let heartbeat = self.0.heartbeat;
         let needed = heartbeat.saturating_mul(3).saturating_add(granularity);
@@ -142,20 +173,19 @@ impl Settings {
         Ok(Watchdog { timeout, granularity })
     }
 
-    /// How long a lease lasts.
+    /// Returns the lease duration.
     #[must_use]
     pub fn lease(&self) -> Duration {
         self.0.lease
     }
 
-    /// A node whose clock has stood still for longer than this within one lease has outlasted what its
-    /// successor waits for.
+    /// Returns the longest clock pause within one lease period that the takeover wait allows for.
     #[must_use]
     pub fn pause_tolerated(&self) -> Duration {
         self.0.assume_pause_below.unwrap_or(self.0.in_flight)
     }
 
-    /// Whether the administrator vouches for how long a hypervisor pauses a guest.
+    /// Returns whether `assume_pause_below` is set.
     #[must_use]
     pub fn assumes_pauses(&self) -> bool {
         self.0.assume_pause_below.is_some()
@@ -176,8 +206,8 @@ mod tests {
         let error = Settings::new(Figures { lease: ms(899), ..FIGURES }).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "a lease must outlast a change of leader: lease (899ms) must be at least \
-             2 × election_max (300ms) + 3 × heartbeat (100ms) = 900ms"
+            "lease (899 ms) must be at least 2 × election_max (300 ms) + 3 × heartbeat (100 ms) = 900 ms to outlast \
+             a change of leader"
         );
         let settings = Settings::new(Figures { lease: ms(900), ..FIGURES }).unwrap();
         assert_eq!(settings.lease(), ms(900));
@@ -185,7 +215,7 @@ mod tests {
 
     #[test]
     fn figures_without_sense_are_refused() {
-        let refused = |figures| Settings::new(figures).unwrap_err();
+        let refused = |config| Settings::new(config).unwrap_err();
         assert_eq!(
             refused(Figures { lease: ms(60_001), ..FIGURES }),
             Contradiction::LeaseTooLong(ms(60_001))
@@ -193,11 +223,11 @@ mod tests {
         assert_eq!(refused(Figures { drift_ppm: 500_000, ..FIGURES }), Contradiction::Drift(500_000));
         assert_eq!(refused(Figures { in_flight: ms(0), ..FIGURES }), Contradiction::NothingInFlight);
         for pause in [Duration::ZERO, Duration::MAX] {
-            let figures = Figures { assume_pause_below: Some(pause), ..FIGURES };
-            assert_eq!(refused(figures), Contradiction::Pause(pause));
+            let config = Figures { assume_pause_below: Some(pause), ..FIGURES };
+            assert_eq!(refused(config), Contradiction::Pause(pause));
         }
-        let figures = Figures { election_max: Duration::MAX, heartbeat: Duration::MAX, ..FIGURES };
-        assert!(matches!(refused(figures), Contradiction::LeaseTooShort { needed: Duration::MAX, .. }));
+        let config = Figures { election_max: Duration::MAX, heartbeat: Duration::MAX, ..FIGURES };
+        assert!(matches!(refused(config), Contradiction::LeaseTooShort { needed: Duration::MAX, .. }));
     }
 
     #[test]
@@ -205,6 +235,7 @@ mod tests {
         let settings = Settings::new(FIGURES).unwrap();
         assert!(settings.watchdog(ms(1_300), ms(1_000)).is_ok());
         let error = settings.watchdog(ms(1_299), ms(1_000)).unwrap_err().to_string();
-        assert!(error.contains("time-out (1.299s) must be at least 3 × heartbeat (100ms)"), "{error}");
+        assert!(error.contains("timeout (1.299 s) must be at least 3 × heartbeat (100 ms)"), "{error}");
+        assert!(error.contains("granularity (1 s) = 1.3 s"), "{error}");
     }
 }

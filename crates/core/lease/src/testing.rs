@@ -1,11 +1,11 @@
-//! Values that the unit tests share.
+//! Fixtures shared by the unit tests.
 
 use crate::{Figures, Pair};
 use model::desired::StallPolicy;
 use model::{Generation, Moment};
 use std::time::Duration;
 
-/// The default profile's.
+/// The parameters of the default profile.
 pub(crate) const FIGURES: Figures = Figures {
     heartbeat: Duration::from_millis(100),
     election_max: Duration::from_millis(300),

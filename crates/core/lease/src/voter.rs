@@ -1,63 +1,63 @@
-//! A voter's memory of whom it followed when, for the next leader.
+//! The voter's side of the lease protocol: records the last response to a previous leader, and reports it to the next.
 //!
-//! A new leader knows nothing of the grants of its predecessors. But each of those had a majority behind it
-//! that answered after the request had arrived. So if a majority says how long ago each of them last
-//! answered an older leader, the latest of these answers is no earlier than any grant's request, and the
-//! wait can be counted from there instead of from the election's end.
+//! A new leader does not know the grants of its predecessors. However, each grant was confirmed by a majority that
+//! responded after the request had arrived. If a majority reports when each voter last responded to a previous leader,
+//! the latest of those times is no earlier than any granted request. The takeover wait can then start at that time
+//! instead of at the end of the election.
 //!
-//! * A voter notes a leader's message *before* it answers. A note without an answer costs time at most; an
-//!   answer without a note would cost safety.
-//! * Once it has told a new leader, it answers older ones no more, or what it told would become untrue.
-//! * A voter that was restarted has forgotten; it says its own start, before which all its answers were.
+//! * A voter records a leader's message *before* it responds. A record without a response only lengthens the wait; a
+//!   response without a record would be unsafe.
+//! * After reporting to a new leader, a voter must not respond to older leaders, which would invalidate the report.
+//! * A restarted voter has lost its records. It reports its start time, which is later than all earlier responses.
 //!
-//! A leader is its own voter too: [`crate::Authority`] notes its grants here.
+//! A leader is also a voter: [`crate::Authority`] records its grants here.
 
 use model::Moment;
 use std::time::Duration;
 
-/// What a node remembers of leaders, in one life of its daemon. Learners keep it as voters do: they may
-/// become some.
+/// A node's record of its contact with leaders during one incarnation of its daemon. Learners also keep one, because
+/// they can be promoted to voters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Voter {
-    /// The highest term whose leader was heard or told.
+    /// The highest term for which a message was recorded or a report was made.
     term: u64,
-    /// When that leader was last heard.
+    /// The time of the last message from the leader of `term`.
     last: Option<Moment>,
-    /// When any older one was; or the beginning of this life, where that is later.
+    /// The time of the last message from any earlier leader, or the start of this incarnation if that is later.
     older: Moment,
 }
 
-/// A message of a leader that has been replaced. It must not be answered.
+/// A message came from a leader that has been replaced. The voter must not respond to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the leader of term {given} has been replaced by that of term {term}")]
+#[error("the leader of term {given} has been replaced by the leader of term {term}")]
 pub struct Deposed {
-    /// The leader's term.
+    /// The term of the message.
     pub given: u64,
-    /// The term that this node knows of.
+    /// The highest term that this node knows.
     pub term: u64,
 }
 
 impl Voter {
-    /// A life begins. `started` is read when the process starts, before it answers anybody.
+    /// Creates the state for a new incarnation. `started` must be read at process start, before any response is sent.
     #[must_use]
     pub fn new(started: Moment) -> Self {
         Self { term: 0, last: None, older: started }
     }
 
-    /// A message of the leader of `term` has arrived that its quorum may come from: entries, a heartbeat or
-    /// a snapshot. Called before the engine sees it; `now` is read after it arrived.
+    /// Records a message from the leader of `term` whose response can count toward a quorum: log entries, a heartbeat
+    /// or a snapshot. Call this before the consensus engine sees the message. `now` must be read after it arrived.
     ///
     /// # Errors
-    /// The leader has been replaced: the message is dropped, unanswered.
+    /// Fails if the leader has been replaced. The caller must drop the message without a response.
     pub fn hears(&mut self, now: Moment, term: u64) -> Result<(), Deposed> {
         self.enter(term)?;
         self.last = self.last.max(Some(now));
         Ok(())
     }
 
-    /// How long ago the leader of any term before `term` was last answered: goes back with each answer to
-    /// the leader of `term`, once the engine has accepted its message, so that the term is on this node's
-    /// disk. Nothing for a leader that has been replaced itself.
+    /// Returns the time since the last response to a leader of any term before `term`, or `None` if the leader of
+    /// `term` has itself been replaced. Send the result with each response to that leader, and only after the consensus
+    /// engine has accepted its message, so that the term is persisted on this node.
     pub fn evidence(&mut self, now: Moment, term: u64) -> Option<Duration> {
         self.enter(term).ok()?;
         Some(now.since(self.older))
@@ -87,9 +87,9 @@ mod tests {
         voter.hears(at(200), 1).unwrap();
         assert_eq!(voter.evidence(at(250), 2), Some(ms(50)));
         voter.hears(at(300), 2).unwrap();
-        assert_eq!(voter.evidence(at(300), 2), Some(ms(100)), "answers to the new leader do not count");
+        assert_eq!(voter.evidence(at(300), 2), Some(ms(100)), "responses to the new leader are excluded");
         voter.hears(at(400), 3).unwrap();
-        assert_eq!(voter.evidence(at(400), 3), Some(ms(100)), "but they do for the one after it");
+        assert_eq!(voter.evidence(at(400), 3), Some(ms(100)), "they are reported to the next leader");
     }
 
     #[test]
@@ -98,9 +98,9 @@ mod tests {
         voter.hears(at(100), 1).unwrap();
         voter.evidence(at(200), 2).unwrap();
         let refused = voter.hears(at(300), 1).unwrap_err();
-        assert_eq!(refused.to_string(), "the leader of term 1 has been replaced by that of term 2");
+        assert_eq!(refused.to_string(), "the leader of term 1 has been replaced by the leader of term 2");
         assert_eq!(voter.evidence(at(300), 1), None);
-        assert_eq!(voter.evidence(at(300), 2), Some(ms(200)), "and what it told stays true");
+        assert_eq!(voter.evidence(at(300), 2), Some(ms(200)), "the report remains valid");
     }
 
     #[test]

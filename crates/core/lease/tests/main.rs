@@ -1,4 +1,4 @@
-//! All integration tests of `lease`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `lease`. They share one binary to save link and load time.
 
 #[path = "../../../testing/sim/src/tests/seed_range.rs"]
 mod seed_range;

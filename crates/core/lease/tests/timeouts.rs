@@ -1,54 +1,54 @@
-//! A gate whose times count from the write, as nftables has it: every order of its writer's steps, of grants, and
-//! of standing still between any two of them, in whole ticks. Nobody may find the address open two leases
-//! after the moment from which the last grant counts, which is when a successor has it (`lease::bound`).
+//! An exhaustive model check of the nftables gate, whose timeouts are relative to the time of the write. It explores
+//! every interleaving of writer steps, grants and stalls, in whole ticks. The gate must be closed two lease periods
+//! after the start of the last granted lease, which is when a takeover may begin (`lease::bound`).
 //!
-//! The writer is that of `lease_gate::nft`, step by step. A proof that cannot fail proves nothing: each rule that the
-//! writer follows is broken once, and has a counterexample.
+//! The writer follows the steps of `lease_gate::nft`. To show that the check can fail, each of the writer's rules is
+//! broken once and must produce a counterexample.
 
 use std::collections::BTreeSet;
 
-/// A lease, in ticks.
+/// The lease duration in ticks.
 const LEASE: u64 = 3;
 
-/// Grants come until then.
+/// The last tick at which a grant can arrive.
 const LAST_GRANT: u64 = 3;
 
-/// Longer than anything that begins by then may matter.
+/// The last tick. Later than any effect of a grant.
 const END: u64 = 16;
 
-/// What is done wrong.
+/// A mutation that breaks one rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Broken {
     Nothing,
-    /// An opening is written without an announcement.
+    /// The gate is opened without an announcement.
     NotAnnounced,
-    /// What an opening has left is found out before it is announced.
+    /// The opening uses the remaining time that was computed before the announcement.
     NotReadAgain,
-    /// A renewal is an opening: it does not ask for the element before.
+    /// A renewal does not require the previous element to exist.
     RenewsWhatIsGone,
-    /// A successor waits for one lease.
+    /// The takeover waits for only one lease period.
     OneLease,
 }
 
-/// Where the writer is. What is in it was found out before, and may be as old as it likes.
+/// The writer's next step. The fields were computed earlier and may be arbitrarily stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Writer {
     Idle,
-    /// The announcement is to be written.
+    /// About to write the announcement.
     Announces {
         until: u64,
         left: u64,
     },
-    /// It is written; the clock is to be read.
+    /// The announcement is written; about to read the clock again.
     Announced {
         until: u64,
         before: u64,
     },
-    /// The element is to be written in place of the announcement.
+    /// About to replace the announcement with the element that opens the gate.
     Opens {
         left: u64,
     },
-    /// The element is to be written in place of the one before.
+    /// About to replace the previous element.
     Renews {
         left: u64,
     },
@@ -57,20 +57,20 @@ enum Writer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct State {
     now: u64,
-    /// From when the last grant counts.
+    /// The start of the last granted lease.
     granted: u64,
-    /// In the kernel, until then.
+    /// The expiry time of the announcement in the kernel. `open` is that of the element that opens the gate.
     announced: u64,
     open: u64,
     writer: Writer,
-    /// The writer has opened it, and not closed it.
+    /// Whether the writer has opened the gate and not closed it.
     opened: bool,
 }
 
 impl State {
-    /// Everything that may happen next.
-    fn next(self, broken: Broken) -> Vec<Self> {
-        let mut all = vec![self.writes(broken)];
+    /// Returns all successor states.
+    fn next(self, mutation: Broken) -> Vec<Self> {
+        let mut all = vec![self.writes(mutation)];
         if self.now < END {
             all.push(Self { now: self.now + 1, ..self });
         }
@@ -80,35 +80,35 @@ impl State {
         if self.writer == Writer::Idle {
             all.push(Self { announced: 0, open: 0, opened: false, ..self });
         }
-        // It is killed, and its successor finds what stands.
+        // The writer is killed, and the next daemon adopts the gate if it is still open.
         all.push(Self { writer: Writer::Idle, opened: self.open > self.now, ..self });
         all
     }
 
-    fn writes(mut self, broken: Broken) -> Self {
+    fn writes(mut self, mutation: Broken) -> Self {
         let until = self.granted + LEASE;
         self.writer = match self.writer {
             Writer::Idle if until <= self.now => Writer::Idle,
             Writer::Idle if self.opened => Writer::Renews { left: until - self.now },
-            Writer::Idle if broken == Broken::NotAnnounced => Writer::Opens { left: until - self.now },
+            Writer::Idle if mutation == Broken::NotAnnounced => Writer::Opens { left: until - self.now },
             Writer::Idle => Writer::Announces { until, left: until - self.now },
             Writer::Announces { until, left } => {
                 self.announced = self.now + left;
                 Writer::Announced { until, before: left }
             }
-            Writer::Announced { before, .. } if broken == Broken::NotReadAgain => {
+            Writer::Announced { before, .. } if mutation == Broken::NotReadAgain => {
                 Writer::Opens { left: before }
             }
             Writer::Announced { until, .. } if until <= self.now => Writer::Idle,
             Writer::Announced { until, .. } => Writer::Opens { left: until - self.now },
             Writer::Opens { left } => {
-                if self.announced > self.now || broken == Broken::NotAnnounced {
+                if self.announced > self.now || mutation == Broken::NotAnnounced {
                     (self.announced, self.open, self.opened) = (0, self.now + left, true);
                 }
                 Writer::Idle
             }
             Writer::Renews { left } => {
-                if self.open > self.now || broken == Broken::RenewsWhatIsGone {
+                if self.open > self.now || mutation == Broken::RenewsWhatIsGone {
                     self.open = self.now + left;
                 }
                 Writer::Idle
@@ -117,25 +117,25 @@ impl State {
         self
     }
 
-    /// It is open, or will be, when a successor has it.
-    fn is_open_twice(self, broken: Broken) -> bool {
-        let leases = if broken == Broken::OneLease { 1 } else { 2 };
+    /// Returns whether the gate is open, or will still be open, when a takeover may begin.
+    fn is_open_twice(self, mutation: Broken) -> bool {
+        let leases = if mutation == Broken::OneLease { 1 } else { 2 };
         self.open > self.now && self.open > self.granted + leases * LEASE
     }
 }
 
-/// Looks at everything that can come; the first state that must not be.
-fn counterexample(broken: Broken) -> Option<State> {
+/// Explores all reachable states, and returns the first one that violates safety.
+fn counterexample(mutation: Broken) -> Option<State> {
     let first = State { now: 0, granted: 0, announced: 0, open: 0, writer: Writer::Idle, opened: false };
     let mut seen = BTreeSet::from([first]);
-    let mut left = vec![first];
-    while let Some(state) = left.pop() {
-        if state.is_open_twice(broken) {
+    let mut pending = vec![first];
+    while let Some(state) = pending.pop() {
+        if state.is_open_twice(mutation) {
             return Some(state);
         }
-        left.extend(state.next(broken).into_iter().filter(|next| seen.insert(*next)));
+        pending.extend(state.next(mutation).into_iter().filter(|next| seen.insert(*next)));
     }
-    assert!(seen.len() > 1_000, "{} states: too few to say anything", seen.len());
+    assert!(seen.len() > 1_000, "only {} states were explored", seen.len());
     None
 }
 
@@ -146,7 +146,7 @@ fn a_gate_that_counts_from_the_write_is_closed_two_leases_after_the_last_grant()
 
 #[test]
 fn each_rule_of_its_writer_is_needed() {
-    for broken in [Broken::NotAnnounced, Broken::NotReadAgain, Broken::RenewsWhatIsGone, Broken::OneLease] {
-        assert!(counterexample(broken).is_some(), "{broken:?} was not noticed");
+    for mutation in [Broken::NotAnnounced, Broken::NotReadAgain, Broken::RenewsWhatIsGone, Broken::OneLease] {
+        assert!(counterexample(mutation).is_some(), "{mutation:?} was not detected");
     }
 }

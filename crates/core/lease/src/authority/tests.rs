@@ -1,4 +1,4 @@
-//! What a leader grants, and when it lets somebody else have a group.
+//! Tests of the leader's grants and takeover decisions.
 
 use super::*;
 use crate::testing::{at, ms};
@@ -21,8 +21,7 @@ fn request(number: u64) -> LeaseRequest {
     LeaseRequest { node: HOLDER, incarnation: Incarnation([1; 8]), number }
 }
 
-/// A leader of three nodes that won at 10,000 ms, and its own voter, which answered a former leader 400 ms
-/// before.
+/// The leader of three nodes, elected at 10,000 ms. Its own voter responded to a previous leader 400 ms earlier.
 struct Leader {
     authority: Authority,
     voter: Voter,
@@ -46,7 +45,7 @@ impl Leader {
         });
     }
 
-    /// A request arrives, and a round that was begun then is answered: the numbers granted.
+    /// Queues a request and completes a round that started after it. Returns the granted request numbers.
     fn renews(&mut self, at_ms: u64, number: u64) -> Vec<u64> {
         self.authority.requested(at(at_ms), Mark(at_ms), request(number));
         self.grants(at_ms, at_ms + 1)
@@ -62,7 +61,7 @@ impl Leader {
     }
 }
 
-/// One that knows the database, in which the group is at this stage.
+/// Returns a leader that has applied an entry of its own term, with the group at `stage`.
 fn settled(stage: Stage) -> Leader {
     let mut leader = Leader::new();
     leader.applies(TERM, 20, stage);
@@ -74,9 +73,9 @@ fn a_request_is_granted_by_a_round_begun_after_it_arrived_and_by_no_other() {
     let mut leader = settled(Stage::Held);
     leader.authority.requested(at(11_000), Mark(500), request(1));
     assert_eq!(leader.grants(11_010, 499), [0; 0]);
-    assert_eq!(leader.grants(11_010, 500), [0; 0], "at the same moment is not after");
+    assert_eq!(leader.grants(11_010, 500), [0; 0], "a round with the same mark is not later");
     assert_eq!(leader.grants(11_010, 501), [1]);
-    assert_eq!(leader.grants(11_020, 502), [0; 0], "once");
+    assert_eq!(leader.grants(11_020, 502), [0; 0], "a request is granted only once");
 }
 
 #[test]
@@ -100,7 +99,7 @@ fn rounds_slower_than_requests_still_grant() {
     for number in 1..=6 {
         leader.authority.requested(at(10_900 + 100 * number), Mark(100 * number), request(number));
     }
-    assert_eq!(leader.grants(11_500, 250), [2], "of those before the round the latest");
+    assert_eq!(leader.grants(11_500, 250), [2], "the latest request before the round is granted");
     assert_eq!(leader.grants(11_600, 350), [3]);
 }
 
@@ -112,7 +111,7 @@ fn requests_that_no_quorum_answers_do_not_pile_up() {
     }
     assert_eq!(leader.authority.waiting[&HOLDER].len(), WAITING_MAX);
     leader.authority.requested(at(12_400), Mark(2_000), request(1_001));
-    assert_eq!(leader.authority.waiting[&HOLDER].len(), 1, "they are dropped when their lease has ended");
+    assert_eq!(leader.authority.waiting[&HOLDER].len(), 1, "expired requests are dropped");
 }
 
 #[test]
@@ -138,8 +137,8 @@ fn a_leader_that_has_told_its_successor_grants_nothing() {
 fn its_grants_are_evidence_for_its_successor() {
     let mut leader = settled(Stage::Held);
     assert_eq!(leader.renews(11_000, 1), [1]);
-    assert_eq!(leader.grants(11_900, 99_999), [0; 0], "what grants nothing");
-    assert_eq!(leader.voter.evidence(at(12_000), TERM + 1), Some(ms(1_000)), "is none");
+    assert_eq!(leader.grants(11_900, 99_999), [0; 0]);
+    assert_eq!(leader.voter.evidence(at(12_000), TERM + 1), Some(ms(1_000)), "only grants are recorded");
 }
 
 #[test]
@@ -153,7 +152,7 @@ fn the_wait_counts_from_the_arrival_of_the_last_renewal_before_the_revocation_wa
     assert_eq!(leader.takeover(12_000), Takeover::At(at(11_100 + 1_453)));
     leader.renews(12_100, 3);
     leader.applies(TERM, 21, Stage::Revoked);
-    assert_eq!(leader.takeover(12_552), Takeover::At(at(12_553)), "later renewals are without it");
+    assert_eq!(leader.takeover(12_552), Takeover::At(at(12_553)), "later renewals do not cover it");
     assert_eq!(leader.takeover(12_553), Takeover::Now);
 }
 
@@ -210,9 +209,9 @@ fn what_nothing_protects_is_never_free_and_it_says_why() {
         &[],
     );
     let Takeover::Never(why) = never else { panic!("{never:?}") };
-    assert!(why.to_string().contains("guest"), "{why}");
+    assert!(why.to_string().contains("virtual machine"), "{why}");
     let held = TakeoverObstacle::StillHeld(HOLDER).to_string();
-    assert_eq!(held, "it is node 2's until that is revoked or released");
+    assert_eq!(held, "node 2 owns the group until its ownership is revoked or released");
     assert!(TakeoverObstacle::NotYetKnown.to_string().contains("new leader"));
 }
 
@@ -225,16 +224,16 @@ fn without_evidence_the_wait_counts_from_the_election() {
 #[test]
 fn with_a_majoritys_evidence_it_counts_from_the_last_answer_to_an_older_leader() {
     let mut leader = settled(Stage::Revoked);
-    // Its own was at 9,600. This one's was at 9,700.
+    // The leader's own voter last responded at 9,600 ms, and node 3 at 9,700 ms.
     leader.authority.evidence(at(10_100), NodeId(3), ms(400));
     assert_eq!(leader.takeover(10_100), Takeover::At(at(11_153)));
     leader.authority.evidence(at(10_300), NodeId(3), ms(550));
-    assert_eq!(leader.takeover(10_300), Takeover::At(at(11_153)), "an answer that took longer says less");
+    assert_eq!(leader.takeover(10_300), Takeover::At(at(11_153)), "a slower report is a weaker bound");
     leader.authority.evidence(at(10_300), NodeId(2), ms(900));
     assert_eq!(
         leader.takeover(10_300),
         Takeover::At(at(11_053)),
-        "the best majority counts: 9,400 and 9,600"
+        "the earliest majority is used: 9,400 and 9,600"
     );
 }
 
@@ -255,7 +254,7 @@ fn while_voters_change_both_majorities_have_to_say() {
     leader.applies(TERM, 20, Stage::Revoked);
     leader.authority.evidence(at(10_000), NodeId(2), ms(500));
     leader.authority.evidence(at(10_000), NodeId(4), ms(300));
-    assert_eq!(leader.takeover(10_000), Takeover::At(at(11_453)), "one of three is no majority");
+    assert_eq!(leader.takeover(10_000), Takeover::At(at(11_453)), "one of three is not a majority");
     leader.authority.evidence(at(10_000), NodeId(5), ms(300));
     assert_eq!(leader.takeover(10_000), Takeover::At(at(11_153)));
 }
@@ -266,7 +265,7 @@ fn a_single_voter_needs_nobody_but_itself() {
     let authority = Authority::new(at(10_000), LEADER, TERM, vec![voters([1])], &mut voter);
     let mut leader = Leader { authority, voter };
     leader.applies(TERM, 20, Stage::Revoked);
-    assert_eq!(leader.takeover(10_000), Takeover::At(at(10_453)), "its own start");
+    assert_eq!(leader.takeover(10_000), Takeover::At(at(10_453)), "the wait starts at its start time");
 }
 
 #[test]
@@ -275,17 +274,17 @@ fn what_no_other_clock_confirms_is_asked_for_again_soon() {
     leader.applies(TERM, 21, Stage::Revoked);
     let (end, other) = (10_000 + 1_453, NodeId(3));
     let mut clocks = Clocks::default();
-    let over =
+    let takeover_at =
         |clocks: &Clocks, at_ms: u64| leader.authority.takeover(at(at_ms), &group(), D, clocks, &[other]);
-    let mut hears = |at_ms: u64| {
+    let mut receive_heartbeat = |at_ms: u64| {
         clocks.observe(at(at_ms), other, Incarnation([1; 8]), at(at_ms));
         clocks.clone()
     };
-    (9_500..9_900).step_by(100).for_each(|at_ms| drop(hears(at_ms)));
-    let before = hears(9_900);
-    assert_eq!(over(&before, end - 1), Takeover::At(at(end)));
-    assert_eq!(over(&before, end), Takeover::At(at(end).plus(ASK_AGAIN)));
-    assert_eq!(over(&hears(end), end), Takeover::Now);
+    (9_500..9_900).step_by(100).for_each(|at_ms| drop(receive_heartbeat(at_ms)));
+    let before = receive_heartbeat(9_900);
+    assert_eq!(takeover_at(&before, end - 1), Takeover::At(at(end)));
+    assert_eq!(takeover_at(&before, end), Takeover::At(at(end).plus(ASK_AGAIN)));
+    assert_eq!(takeover_at(&receive_heartbeat(end), end), Takeover::Now);
 }
 
 #[test]
@@ -297,12 +296,12 @@ fn a_voter_whose_clock_ran_ahead_is_not_believed() {
     for at_ms in (8_000..10_000).step_by(100) {
         clocks.observe(at(at_ms), voter, Incarnation([1; 8]), at(at_ms));
     }
-    // It says that it has answered no older leader for five seconds; its clock has just gained them.
+    // The voter reports no response to a previous leader for 5 s, but its clock has just jumped ahead by 5 s.
     leader.authority.evidence(at(10_100), NodeId(1), ms(2_000));
     leader.authority.evidence(at(10_100), voter, ms(5_000));
-    let over = |clocks: &Clocks| leader.authority.takeover(at(10_300), &group(), D, clocks, &[]);
+    let takeover_at = |clocks: &Clocks| leader.authority.takeover(at(10_300), &group(), D, clocks, &[]);
     clocks.observe(at(10_200), voter, Incarnation([1; 8]), at(10_200));
-    assert_eq!(over(&clocks), Takeover::Now, "as long as nothing speaks against it");
+    assert_eq!(takeover_at(&clocks), Takeover::Now, "no heartbeat has revealed the jump yet");
     clocks.observe(at(10_250), voter, Incarnation([1; 8]), at(15_250));
-    assert_eq!(over(&clocks), Takeover::At(at(10_000 + 1_453)));
+    assert_eq!(takeover_at(&clocks), Takeover::At(at(10_000 + 1_453)));
 }

@@ -1,52 +1,52 @@
-//! Remedies that would make a successor's wait shorter.
+//! Remedies that would shorten a takeover wait or make an automatic takeover possible.
 
 use super::{Guard, Lack, Means, Need, Protection};
 use model::desired::Exclusive;
 use model::{GroupName, ResourceName};
 
-/// Something that would.
+/// A change that would shorten a takeover wait or make an automatic takeover possible.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remedy {
-    /// eBPF in place of nftables: one lease counts instead of two.
+    /// Use eBPF instead of nftables, so that the wait is one lease instead of two.
     Ebpf,
-    /// A gate at all, on that node.
+    /// Make a lease gate available on the node.
     Gate,
-    /// Saying that all its effects are network traffic of its own processes.
+    /// Declare that the resource's only external effect is network traffic from its own processes.
     DeclareGate,
-    /// Saying that every node has the same data.
+    /// Declare that every node has the same data.
     SameData,
-    /// An armed watchdog.
+    /// Arm a watchdog.
     Watchdog,
-    /// A watchdog with a shorter time-out.
+    /// Reduce the watchdog timeout.
     ShorterWatchdog,
-    /// Saying how long a node may stall.
+    /// Declare the maximum duration of a node stall.
     StallPolicy,
-    /// Saying how long a guest may be paused.
+    /// Declare the maximum duration of a hypervisor pause.
     PauseLimit,
-    /// A profile with a shorter lease.
+    /// Use a profile with a shorter lease.
     Profile,
-    /// A fence device: a confirmed fence ends every wait.
+    /// Configure a fence device. A confirmed fence ends any wait.
     Fence,
-    /// A fence device or a watchdog, for a resource that writes to disks.
+    /// Configure a fence device or a watchdog, for a resource that writes to disks.
     FenceOrWatchdog,
-    /// A restart of a systemd service that runs outside its gate.
+    /// Restart a systemd service that runs outside its gate.
     RestartResource(GroupName, ResourceName),
-    /// Protocol 3, without which a running copy keeps the protection of its previous configuration.
+    /// Upgrade to protocol 3. Without it, a running instance keeps the protection of its previous configuration.
     UpgradeProtocol(GroupName),
 }
 
-/// What would make the wait for this shorter, the most first.
-pub(super) fn possible_remedies(protection: Protection, means: Means, need: &Need) -> Vec<Remedy> {
-    let pause = Some(Remedy::PauseLimit).filter(|_| means.guest);
-    // A gate where there could be one: closer to one than any watchdog.
+/// Returns the remedies that apply to a resource, most effective first.
+pub(super) fn possible_remedies(protection: Protection, capabilities: Means, need: &Need) -> Vec<Remedy> {
+    let pause = Some(Remedy::PauseLimit).filter(|_| capabilities.guest);
+    // Where a gate is possible, it shortens the wait more than any watchdog.
     let gate = match (need.exclusive, need.guard) {
         (Exclusive::Gate, Guard::Timeouts) => Some(Remedy::Ebpf),
         (Exclusive::Gate, Guard::None) => Some(Remedy::Gate),
         (Exclusive::Process, Guard::None) => Some(Remedy::DeclareGate),
         _ => None,
     };
-    let watchdog = Some(Remedy::Watchdog).filter(|_| means.watchdog.is_none());
-    let own: Vec<Option<Remedy>> = match protection {
+    let watchdog = Some(Remedy::Watchdog).filter(|_| capabilities.watchdog.is_none());
+    let specific: Vec<Option<Remedy>> = match protection {
         Protection::Reservation | Protection::Tolerance => return Vec::new(),
         Protection::Gate => vec![],
         Protection::Timeouts => vec![Some(Remedy::Ebpf)],
@@ -58,5 +58,5 @@ pub(super) fn possible_remedies(protection: Protection, means: Means, need: &Nee
     };
     let waits_for_a_lease = !matches!(protection, Protection::None(_));
     let profile = Some(Remedy::Profile).filter(|_| waits_for_a_lease);
-    own.into_iter().chain([Some(Remedy::Fence), profile]).flatten().collect()
+    specific.into_iter().chain([Some(Remedy::Fence), profile]).flatten().collect()
 }

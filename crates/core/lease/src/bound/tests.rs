@@ -1,20 +1,20 @@
-//! Each inequality against the design's, and what falls back to what.
+//! Tests each inequality against the design, and the fallbacks between protections.
 
 use super::*;
 use crate::testing::{FIGURES, ms};
 
 const NS: Duration = Duration::from_nanos(1);
 
-fn settings(figures: Figures) -> Settings {
-    Settings::new(figures).unwrap()
+fn settings(config: Figures) -> Settings {
+    Settings::new(config).unwrap()
 }
 
 fn need(exclusive: Exclusive, guard: Guard) -> Need {
     Need { resource: "ip".parse().unwrap(), exclusive, guard }
 }
 
-fn bound(figures: Figures, means: Means, exclusive: Exclusive, guard: Guard) -> ResourceBound {
-    Bound::new(&settings(figures), means, &[need(exclusive, guard)]).resources.remove(0)
+fn bound(config: Figures, capabilities: Means, exclusive: Exclusive, guard: Guard) -> ResourceBound {
+    Bound::new(&settings(config), capabilities, &[need(exclusive, guard)]).resources.remove(0)
 }
 
 const GUEST: Means = Means { watchdog: None, guest: true };
@@ -23,27 +23,27 @@ fn watched() -> Means {
     Means { watchdog: Some(settings(FIGURES).watchdog(ms(10_000), ms(1_000)).unwrap()), guest: false }
 }
 
-/// Whether the wait is the least whole number of nanoseconds that is not less than
-/// `(1+ρ) · [ by_holder/(1−ρ) + in_true ]`, with ρ a thousandth. Multiplied out, so nothing is divided:
-/// `wait · 1000 · 999 ≥ 1001 · [ by_holder · 1000 + in_true · 999 ]`. The rounding of the inner division
-/// may cost one nanosecond more.
+/// Asserts that the wait is the smallest whole number of nanoseconds that is at least
+/// `(1+ρ) · [ by_holder/(1−ρ) + in_true ]`, with ρ = 0.001. The inequality is multiplied out to avoid division:
+/// `wait · 1000 · 999 ≥ 1001 · [ by_holder · 1000 + in_true · 999 ]`. Rounding the inner division up may add one
+/// nanosecond.
 fn check(found: &ResourceBound, protection: Protection, by_holder_ms: u128, in_true_ms: u128) {
     assert_eq!(found.protection, protection);
     let Wait::For(wait) = found.wait else { panic!("{:?}", found.wait) };
     let needed = 1_001 * (by_holder_ms * 1_000_000 * 1_000 + in_true_ms * 1_000_000 * 999);
     let scaled = |wait: Duration| wait.as_nanos() * 1_000 * 999;
     assert!(scaled(wait) >= needed, "{wait:?} is too short");
-    assert!(scaled(wait - 2 * NS) < needed, "{wait:?} is longer than it has to be");
+    assert!(scaled(wait - 2 * NS) < needed, "{wait:?} is longer than necessary");
 }
 
 #[test]
 fn each_protection_has_the_inequality_of_the_design() {
-    let of = |means, exclusive, guard| bound(FIGURES, means, exclusive, guard);
+    let of = |capabilities, exclusive, guard| bound(FIGURES, capabilities, exclusive, guard);
     let bare = Means::default();
     check(&of(bare, Exclusive::Gate, Guard::Gate), Protection::Gate, 1_400, 50);
     check(&of(bare, Exclusive::Gate, Guard::Timeouts), Protection::Timeouts, 2_800, 50);
-    let dog = watched().watchdog.unwrap();
-    check(&of(watched(), Exclusive::Process, Guard::None), Protection::Watchdog(dog), 34_400, 50);
+    let watchdog = watched().watchdog.unwrap();
+    check(&of(watched(), Exclusive::Process, Guard::None), Protection::Watchdog(watchdog), 34_400, 50);
     let assume = Figures { stall_policy: StallPolicy::AssumeBelow(ms(10_000)), ..FIGURES };
     let found = bound(assume, bare, Exclusive::Process, Guard::None);
     check(&found, Protection::Assumption(ms(10_000)), 21_400, 50);
@@ -74,7 +74,7 @@ fn without_protection_there_is_no_takeover_under_the_strict_policy() {
     assert_eq!(
         found.shorter,
         [Remedy::DeclareGate, Remedy::Watchdog, Remedy::StallPolicy, Remedy::Fence],
-        "and what would make it safe is named"
+        "the remedies are listed"
     );
 }
 
@@ -96,12 +96,12 @@ fn a_gate_that_was_not_declared_does_not_count() {
 #[test]
 fn on_a_guest_nothing_counts_that_a_pause_stops_until_somebody_limits_pauses() {
     let guest = Means { guest: true, ..watched() };
-    for (means, exclusive, guard) in [
+    for (capabilities, exclusive, guard) in [
         (GUEST, Exclusive::Gate, Guard::Gate),
         (GUEST, Exclusive::Gate, Guard::Timeouts),
         (guest, Exclusive::Process, Guard::None),
     ] {
-        let found = bound(FIGURES, means, exclusive, guard);
+        let found = bound(FIGURES, capabilities, exclusive, guard);
         assert_eq!(found.wait, Wait::Never(Lack::PauseLimit));
         assert_eq!(found.shorter, [Remedy::PauseLimit, Remedy::Fence]);
     }
@@ -132,7 +132,7 @@ fn a_group_waits_for_the_largest_of_its_resources() {
     let nothing = group(&[need(Exclusive::None, Guard::None)]);
     assert_eq!((nothing.wait(), nothing.decisive()), (Wait::For(Duration::ZERO), None));
     assert_eq!(group(&[]).wait(), Wait::For(Duration::ZERO));
-    assert!(Wait::Never(Lack::PauseLimit) > Wait::For(Duration::MAX), "never is the longest wait");
+    assert!(Wait::Never(Lack::PauseLimit) > Wait::For(Duration::MAX), "`Never` is the longest wait");
 }
 
 #[test]
@@ -141,20 +141,20 @@ fn explain_prints_the_sum_what_protects_and_what_would_be_shorter() {
     let text = Bound::new(&settings(FIGURES), Means::default(), &needs).to_string();
     assert_eq!(
         text,
-        "another node may have it after 1.452852804s\n  \
-         ip: the kernel closes its gate when the lease ends: after 1.452852804s\n    \
-         (1 + 0.001) × [ (1.4s lease) / (1 − 0.001) + 50ms in flight ] = 1.452852804s\n    \
-         shorter with a fence device: a confirmed fence ends every wait\n    \
-         shorter with a profile with a shorter lease\n  \
-         ip: it tolerates a duplicate: at once"
+        "another node can take over after 1.5 s\n  \
+         ip: takeover after 1.5 s; the kernel closes its gate when the lease expires\n    \
+         (1 + 0.001) × [ (1.4 s lease) / (1 − 0.001) + 50 ms in flight ] = 1.453 s\n    \
+         shorter with a fence device (a confirmed fence ends the wait)\n    \
+         shorter with a profile that has a shorter lease\n  \
+         ip: immediate takeover; the resource can safely run on two nodes at once"
     );
     let text =
         Bound::new(&settings(FIGURES), watched(), &[need(Exclusive::Process, Guard::None)]).to_string();
-    assert!(text.contains("(1.4s lease + 3 × 11s watchdog) / (1 − 0.001) + 50ms in flight"), "{text}");
+    assert!(text.contains("(1.4 s lease + 3 × 11 s watchdog) / (1 − 0.001) + 50 ms in flight"), "{text}");
     let text = Bound::new(&settings(FIGURES), GUEST, &needs[..1]).to_string();
-    let why = "its node is a guest, whose hypervisor may stop its clock, and nobody has said for how long";
-    assert!(text.starts_with("no other node has it by itself\n"), "{text}");
-    assert!(text.contains(&format!("never by itself: {why}")), "{text}");
+    assert!(text.starts_with("the group is not taken over automatically\n"), "{text}");
+    assert!(text.contains("ip: no automatic takeover, because the node is a virtual machine"), "{text}");
+    assert!(text.contains("automatic with `assume_pause_below"), "{text}");
 }
 
 #[test]

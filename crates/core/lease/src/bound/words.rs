@@ -1,11 +1,13 @@
-//! Bounds in words, for `explain`.
+//! Formats takeover waits for `explain`, `apply` and the forecast.
 
 use super::{Bound, Counted, Lack, Protection, Remedy, ResourceBound, Term, Wait};
+use crate::settings::PreciseDuration;
+use model::HumanDuration;
 use std::fmt;
 use std::time::Duration;
 
 impl Protection {
-    /// In a word, as `status` has it.
+    /// Returns the keyword that `status` and the API use for this protection.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -23,19 +25,19 @@ impl Protection {
 impl fmt::Display for Protection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Gate => f.write_str("the kernel closes its gate when the lease ends"),
-            Self::Timeouts => {
-                f.write_str("its gate, of nftables, times out at most one lease after the lease has ended")
-            }
-            Self::Watchdog(dog) => {
-                write!(f, "a watchdog restarts its node {:?} after it was last fed", dog.timeout)
+            Self::Gate => f.write_str("the kernel closes its gate when the lease expires"),
+            Self::Timeouts => f.write_str("its nftables gate closes within one lease period of lease expiry"),
+            Self::Watchdog(watchdog) => {
+                let timeout = HumanDuration(watchdog.timeout);
+                write!(f, "a watchdog resets the node {timeout} after it was last fed")
             }
             Self::Assumption(stall) => {
-                write!(f, "nothing but the assumption that no node stalls for longer than {stall:?}")
+                let limit = HumanDuration(*stall);
+                write!(f, "the only protection is the assumption that no node stalls for longer than {limit}")
             }
-            Self::Reservation => f.write_str("the successor takes over its reservation of the disk"),
-            Self::Tolerance => f.write_str("it tolerates a duplicate"),
-            Self::None(_) => f.write_str("nothing"),
+            Self::Reservation => f.write_str("the new owner preempts the disk reservation"),
+            Self::Tolerance => f.write_str("the resource can safely run on two nodes at once"),
+            Self::None(_) => f.write_str("no protection"),
         }
     }
 }
@@ -44,10 +46,11 @@ impl fmt::Display for Lack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::PauseLimit => {
-                "its node is a guest, whose hypervisor may stop its clock, and nobody has said for how long"
+                "the node is a virtual machine whose clock the hypervisor can stop, and `assume_pause_below` is \
+                 not set"
             }
-            Self::Protection => "nothing would end it on a node that has stalled, and goes on later",
-            Self::Data => "its data is on its node's own disk, and other nodes have an old copy or none",
+            Self::Protection => "nothing stops the resource if its node stalls and later resumes",
+            Self::Data => "the data is on the node's local disk, and other nodes have a stale copy or none",
         })
     }
 }
@@ -55,9 +58,9 @@ impl fmt::Display for Lack {
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::For(Duration::ZERO) => f.write_str("at once"),
-            Self::For(span) => write!(f, "after {span:?}"),
-            Self::Never(lack) => write!(f, "never by itself: {lack}"),
+            Self::For(Duration::ZERO) => f.write_str("immediate takeover"),
+            Self::For(wait) => write!(f, "takeover after {}", HumanDuration(*wait)),
+            Self::Never(lack) => write!(f, "no automatic takeover, because {lack}"),
         }
     }
 }
@@ -75,63 +78,66 @@ impl fmt::Display for Counted {
     }
 }
 
+/// Formats a noun phrase that completes "shorter with ..." or "automatic with ...".
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Ebpf => "eBPF on its node (CAP_BPF): then one lease counts instead of two",
+            Self::Ebpf => "eBPF on its node (requires CAP_BPF), which needs one lease period instead of two",
             Self::Gate => {
-                "a lease gate on its node (CAP_NET_ADMIN, with CAP_BPF, or nftables on Linux 6.9; \
-                 a process needs CAP_BPF and cgroup v2)"
+                "a lease gate on its node (requires CAP_NET_ADMIN, and either CAP_BPF or nftables on Linux 6.9 or \
+                 later; gating a process requires CAP_BPF and cgroup v2)"
             }
             Self::DeclareGate => {
-                "`exclusive = \"gate\"`, if it affects nothing outside its node but by network traffic of its \
-                 own processes, and writes to no shared storage"
+                "`exclusive = \"gate\"`, if the resource writes to no shared storage and its only external effect \
+                 is network traffic from its own processes"
             }
             Self::SameData => "`exclusive = \"process\"`, if every node has the same data",
             Self::Watchdog => "an armed watchdog on its node (`watchdog = \"auto\"` in its steadfast.toml)",
             Self::ShorterWatchdog => {
-                "a watchdog with a shorter time-out (`watchdog_timeout` in the steadfast.toml of its node)"
+                "a shorter watchdog timeout on its node (`watchdog_timeout` in its steadfast.toml)"
             }
             Self::StallPolicy => "`stall_policy = \"assume_below 10s\"`, if no node ever stalls for longer",
             Self::PauseLimit => {
-                "`assume_pause_below = \"1s\"`, if no hypervisor pauses a guest for longer within one lease"
+                "`assume_pause_below = \"1s\"`, if no virtual machine is ever paused for longer within one lease \
+                 period"
             }
-            Self::Profile => "a profile with a shorter lease",
-            Self::Fence => "a fence device: a confirmed fence ends every wait",
+            Self::Profile => "a profile that has a shorter lease",
+            Self::Fence => "a fence device (a confirmed fence ends the wait)",
             Self::FenceOrWatchdog => {
-                "a fence device (`fence` in `[[node]]`) or an armed watchdog on its node (`watchdog = \"auto\"` in its \
-                 steadfast.toml)"
+                "a fence device (`fence` in `[[node]]`) or an armed watchdog on its node (`watchdog = \"auto\"` in \
+                 its steadfast.toml)"
             }
             Self::RestartResource(group, resource) => {
                 return write!(
                     f,
-                    "a restart, which moves the service behind its gate: `steadfast resource restart {group}/{resource}`"
+                    "a restart that moves the service behind its gate \
+                     (`steadfast resource restart {group}/{resource}`)"
                 );
             }
             Self::UpgradeProtocol(group) => {
                 return write!(
                     f,
-                    "`steadfast cluster upgrade`, or a restart of the group: `steadfast group offline {group}`, then \
-                     `steadfast group online {group}`"
+                    "`steadfast cluster upgrade` or a restart of the group (`steadfast group offline {group}`, \
+                     then `steadfast group online {group}`)"
                 );
             }
         })
     }
 }
 
-/// A term with the figures that it is made of: `2 × 10s watchdog`.
+/// Formats a term with its factor and duration, for example `3 × 11 s watchdog`.
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.times != 1 {
             write!(f, "{} × ", self.times)?;
         }
-        write!(f, "{:?} {}", self.span, self.counted)
+        write!(f, "{} {}", PreciseDuration(self.span), self.counted)
     }
 }
 
 impl Bound {
-    /// The sum of a resource, with its figures; empty where there is none:
-    /// `(1 + 0.001) × [ (1.4s lease) / (1 − 0.001) + 50ms in flight ] = 1.452852804s`.
+    /// Formats the formula for a resource's wait, or returns an empty string if the wait has no terms. Example:
+    /// `(1 + 0.001) × [ (1.4 s lease) / (1 − 0.001) + 50 ms in flight ] = 1.453 s`.
     fn sum_in_words(&self, resource: &ResourceBound) -> String {
         let Wait::For(wait) = resource.wait else { return String::new() };
         if resource.terms.is_empty() {
@@ -141,12 +147,12 @@ impl Bound {
             let terms = resource.terms.iter().filter(|term| term.by_holder == by_holder);
             terms.map(ToString::to_string).collect::<Vec<_>>().join(" + ")
         };
-        let drift = Ppm(self.drift_ppm);
-        format!("(1 + {drift}) × [ ({}) / (1 − {drift}) + {} ] = {wait:?}", join(true), join(false))
+        let (drift, total) = (Ppm(self.drift_ppm), PreciseDuration(wait));
+        format!("(1 + {drift}) × [ ({}) / (1 − {drift}) + {} ] = {total}", join(true), join(false))
     }
 }
 
-/// Millionths, as a decimal fraction without trailing zeros.
+/// Displays parts per million as a decimal fraction without trailing zeros.
 struct Ppm(u32);
 
 impl fmt::Display for Ppm {
@@ -158,26 +164,33 @@ impl fmt::Display for Ppm {
     }
 }
 
-/// The whole bound, a line each: what protects every resource, the sum, and what would make it shorter.
+/// Formats a summary line, then the wait, protection and formula of each resource. The resource that determines the
+/// wait also lists its remedies.
 impl fmt::Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.wait() {
-            // Why not, the resource says on which it depends.
-            Wait::Never(_) => f.write_str("no other node has it by itself")?,
-            wait => write!(f, "another node may have it {wait}")?,
+            // The reason follows on the line of the unprotected resource.
+            Wait::Never(_) => f.write_str("the group is not taken over automatically")?,
+            Wait::For(Duration::ZERO) => f.write_str("another node can take over immediately")?,
+            Wait::For(wait) => write!(f, "another node can take over after {}", HumanDuration(wait))?,
         }
         for resource in &self.resources {
-            write!(f, "\n  {}: {}: {}", resource.resource, resource.protection, resource.wait)?;
-            let sum = self.sum_in_words(resource);
-            if !sum.is_empty() {
-                write!(f, "\n    {sum}")?;
+            write!(f, "\n  {}: {}", resource.resource, resource.wait)?;
+            let is_automatic = matches!(resource.wait, Wait::For(_));
+            if is_automatic {
+                write!(f, "; {}", resource.protection)?;
+            }
+            let formula = self.sum_in_words(resource);
+            if !formula.is_empty() {
+                write!(f, "\n    {formula}")?;
             }
             if let Some(gap) = &resource.gate_gap {
                 write!(f, "\n    {gap}")?;
             }
             if self.decisive() == Some(resource) {
+                let benefit = if is_automatic { "shorter" } else { "automatic" };
                 for remedy in &resource.shorter {
-                    write!(f, "\n    shorter with {remedy}")?;
+                    write!(f, "\n    {benefit} with {remedy}")?;
                 }
             }
         }

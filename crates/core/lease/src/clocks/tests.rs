@@ -1,4 +1,4 @@
-//! Jumps and late heartbeats, and how a wait looks then.
+//! Tests how clock jumps and delayed heartbeats affect the confirmation of a wait.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn ms(ms: u64) -> Moment {
     Moment(Duration::from_millis(ms))
 }
 
-/// The other's clock says 5 s more; heartbeats are under way for 1 ms.
+/// Delivers a heartbeat every 100 ms. The peer's clock is 5 s ahead, and the transit time is 1 ms.
 fn beats(clocks: &mut Clocks, node: NodeId, from: u64, until: u64) {
     for at in (from..until).step_by(100) {
         clocks.observe(ms(at + 1), node, LIFE, ms(at + 5_000));
@@ -22,7 +22,7 @@ fn beats(clocks: &mut Clocks, node: NodeId, from: u64, until: u64) {
 fn a_wait_is_over_with_the_first_heartbeat_after_its_end() {
     let mut clocks = Clocks::default();
     beats(&mut clocks, OTHER, 0, 11_500);
-    assert!(!clocks.confirm(ms(10_000), WAIT, [OTHER]), "the latest came before the end");
+    assert!(!clocks.confirm(ms(10_000), WAIT, [OTHER]), "the last heartbeat arrived before the end");
     clocks.observe(ms(11_501), OTHER, LIFE, ms(16_500));
     assert!(clocks.confirm(ms(10_000), WAIT, [OTHER]));
 }
@@ -31,7 +31,7 @@ fn a_wait_is_over_with_the_first_heartbeat_after_its_end() {
 fn after_a_jump_ahead_the_whole_wait_is_waited_for() {
     let mut clocks = Clocks::default();
     beats(&mut clocks, OTHER, 0, 10_500);
-    // At 10,500 this node's clock jumps ahead by ten seconds.
+    // At 10,500 ms the local clock jumps ahead by 10 s.
     let after = |at: u64| (ms(at + 10_001), ms(at + 5_000));
     for at in (10_500..11_500).step_by(100) {
         let (arrived, sent) = after(at);
@@ -64,7 +64,7 @@ fn one_late_heartbeat_delays_and_the_next_one_does_not() {
     clocks.observe(ms(11_600), OTHER, LIFE, ms(16_300));
     assert!(
         !clocks.confirm(ms(10_000), WAIT, [OTHER]),
-        "it was under way for 300 ms, or the clock has jumped"
+        "a delay of 300 ms is indistinguishable from a clock jump"
     );
     clocks.observe(ms(11_601), OTHER, LIFE, ms(16_600));
     assert!(clocks.confirm(ms(10_000), WAIT, [OTHER]));
@@ -77,7 +77,7 @@ fn one_witness_is_enough_and_without_any_there_is_nobody_to_ask() {
     beats(&mut clocks, OTHER, 0, 10_100);
     beats(&mut clocks, THIRD, 0, 12_000);
     assert!(clocks.confirm(ms(10_000), WAIT, [OTHER, THIRD]));
-    assert!(!clocks.confirm(ms(10_000), WAIT, [OTHER]), "the lost one says nothing any more");
+    assert!(!clocks.confirm(ms(10_000), WAIT, [OTHER]), "a lost peer confirms nothing");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn what_was_before_the_first_heartbeat_does_not_count() {
     assert!(!clocks.confirm(ms(10_000), WAIT, [OTHER]));
     beats(&mut clocks, OTHER, 12_000, 13_500);
     assert!(clocks.confirm(ms(10_000), WAIT, [OTHER]));
-    // Nor what another life said: its clock may have begun anew.
+    // Heartbeats of a previous incarnation are discarded too, because the peer's clock may have been reset.
     clocks.observe(ms(13_600), OTHER, Incarnation([2; 8]), ms(100));
     assert!(!clocks.confirm(ms(10_000), WAIT, [OTHER]));
 }
@@ -103,11 +103,11 @@ fn waits_longer_than_what_is_remembered_end_too() {
 #[test]
 fn drift_delays_by_what_it_is() {
     let mut clocks = Clocks::default();
-    // The other is slower by 500 millionths.
+    // The peer's clock is 500 ppm slower.
     for at in (0..11_600).step_by(100) {
         clocks.observe(ms(at + 1), OTHER, LIFE, Moment(Duration::from_micros(at * 1_000 - at / 2)));
     }
-    assert!(!clocks.confirm(ms(10_000), Duration::from_millis(1_501), [OTHER]), "0.8 ms more");
+    assert!(!clocks.confirm(ms(10_000), Duration::from_millis(1_501), [OTHER]), "drift adds 0.8 ms");
     assert!(clocks.confirm(ms(10_000), Duration::from_millis(1_490), [OTHER]));
 }
 
@@ -116,13 +116,13 @@ fn who_jumped_ahead_is_not_vouched_for_and_who_was_late_is() {
     let mut clocks = Clocks::default();
     let since = ms(9_000);
     beats(&mut clocks, OTHER, 0, 10_000);
-    assert!(!clocks.vouch(OTHER, since, ms(10_000)), "nothing was heard since");
+    assert!(!clocks.vouch(OTHER, since, ms(10_000)), "no heartbeat has arrived since the report");
     clocks.observe(ms(10_400), OTHER, LIFE, ms(15_000));
     assert!(clocks.vouch(OTHER, since, ms(10_000)));
     beats(&mut clocks, OTHER, 10_500, 11_000);
     assert!(clocks.vouch(OTHER, since, ms(10_000)));
-    // Its clock jumps ahead by 300 ms.
+    // The peer's clock jumps ahead by 300 ms.
     clocks.observe(ms(11_101), OTHER, LIFE, ms(16_400));
     assert!(!clocks.vouch(OTHER, since, ms(10_000)));
-    assert!(clocks.vouch(THIRD, since, ms(10_000)), "nothing is known of it");
+    assert!(clocks.vouch(THIRD, since, ms(10_000)), "a peer without heartbeats is trusted");
 }

@@ -1,4 +1,4 @@
-//! What a node may open and has to close, in the order in which things go wrong.
+//! Tests when a node may open a gate and when it must close one.
 
 use super::*;
 use crate::testing::{FIGURES, at, ms, pair};
@@ -21,18 +21,18 @@ impl Node {
     }
 
     fn applied(&mut self, revision: u64, owned: &[Pair]) {
-        let owned = owned.iter().map(|pair| (pair.group.clone(), pair.generation)).collect();
+        let owned = owned.iter().map(|ownership| (ownership.group.clone(), ownership.generation)).collect();
         self.0.applied(Revision(revision), owned);
     }
 
-    /// Asks, and is granted 5 ms later.
+    /// Sends a request and processes its grant 5 ms later.
     fn renews(&mut self, now_ms: u64, as_of: u64) -> Granted {
         let request = self.0.ask(at(now_ms));
         self.0.granted(at(now_ms + 5), &grant(request, as_of, now_ms + 2))
     }
 }
 
-/// A node that owns `web` in generation 7, and has opened it at 1,005 ms with a lease until 2,400.
+/// Returns a node that owns `web` in generation 7 and opened it at 1,005 ms, with a lease until 2,400 ms.
 fn running() -> Node {
     let mut node = Node::new();
     node.applied(20, &[pair("web", 7)]);
@@ -57,13 +57,13 @@ fn without_a_lease_nothing_is_opened() {
     let mut node = Node::new();
     node.applied(20, &[pair("web", 7)]);
     let refused = node.0.open(at(1_000), &pair("web", 7)).unwrap_err();
-    assert_eq!(refused, Refusal::NotOwned(pair("web", 7)), "what it remembers may be old");
+    assert_eq!(refused, Refusal::NotOwned(pair("web", 7)), "the applied state may be stale");
     node.renews(1_000, 20);
     let refused = node.0.open(at(2_400), &pair("web", 7)).unwrap_err();
-    assert_eq!(refused, Refusal::NoLease(pair("web", 7)), "the deadline itself is past");
+    assert_eq!(refused, Refusal::NoLease(pair("web", 7)), "the lease is invalid at its deadline");
     assert_eq!(
         refused.to_string(),
-        "web in generation 7 is not opened: this node has no lease; it needs a leader with a quorum"
+        "cannot start web in generation 7: this node has no valid lease, and a lease requires a leader with a quorum"
     );
 }
 
@@ -73,7 +73,7 @@ fn only_what_is_owned_in_that_generation_is_opened() {
     for other in [pair("db", 1), pair("web", 6), pair("web", 8)] {
         assert_eq!(node.0.open(at(1_010), &other), Err(Refusal::NotOwned(other)));
     }
-    assert_eq!(node.0.open(at(1_010), &pair("web", 7)), Ok(at(2_400)), "asked twice, answered twice");
+    assert_eq!(node.0.open(at(1_010), &pair("web", 7)), Ok(at(2_400)), "opening is idempotent");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn late_repeated_and_reordered_grants_are_harmless() {
     assert_eq!(
         node.0.granted(at(2_700), &grant(fourth, 20, 1_302)),
         Granted::Useless,
-        "ended before it came"
+        "the lease expired before the grant arrived"
     );
 }
 
@@ -117,11 +117,11 @@ fn a_grant_waits_for_what_it_names_to_be_applied() {
     let mut node = running();
     assert_eq!(node.renews(1_100, 21), Granted::Waits(Revision(21)));
     assert_eq!(node.renews(1_200, 22), Granted::Waits(Revision(22)));
-    assert_eq!(node.0.refresh(at(1_210)), [(pair("web", 7), at(2_400))], "the old lease still counts");
+    assert_eq!(node.0.refresh(at(1_210)), [(pair("web", 7), at(2_400))], "the old lease still applies");
     node.applied(21, &[pair("web", 7)]);
     assert_eq!(node.0.refresh(at(1_220)), [(pair("web", 7), at(2_500))]);
     node.applied(22, &[]);
-    assert_eq!(node.0.refresh(at(1_230)), [], "it has a lease, and nothing to use it for");
+    assert_eq!(node.0.refresh(at(1_230)), [], "the node has a lease but owns no group");
     assert_eq!(node.0.remaining(at(1_230)), ms(1_370));
 }
 
@@ -131,7 +131,7 @@ fn what_is_revoked_is_closed_though_the_lease_goes_on() {
     node.applied(21, &[]);
     assert_eq!(node.0.expire(at(1_100)), [pair("web", 7)]);
     assert_eq!(node.0.refresh(at(1_100)), []);
-    assert_eq!(node.0.overdue(at(1_100)).count(), 0, "until its deadline a watchdog may be fed");
+    assert_eq!(node.0.overdue(at(1_100)).count(), 0, "the watchdog may be fed until the deadline");
     assert_eq!(node.0.overdue(at(2_400)).collect::<Vec<_>>(), [&pair("web", 7)]);
     node.0.closed(&pair("web", 7));
     assert_eq!(node.0.expire(at(2_400)), []);
@@ -157,7 +157,7 @@ fn an_older_state_that_comes_late_revives_nothing() {
 fn what_has_expired_is_closed_before_it_is_opened_anew() {
     let mut node = running();
     assert_eq!(node.renews(2_500, 20), Granted::Until(at(3_900)));
-    assert_eq!(node.0.refresh(at(2_510)), [], "it is not revived");
+    assert_eq!(node.0.refresh(at(2_510)), [], "an expired gate is not extended");
     let wanted = pair("web", 7);
     let refused = Refusal::NotClosed { wanted: wanted.clone(), first: wanted.clone() };
     assert_eq!(node.0.open(at(2_510), &wanted), Err(refused));
@@ -173,7 +173,7 @@ fn a_new_generation_waits_until_the_old_one_is_closed() {
     let refused = node.0.open(at(1_100), &pair("web", 8)).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "web in generation 8 is not opened: web in generation 7 has to be closed first"
+        "cannot start web in generation 8: web in generation 7 must be stopped first"
     );
     assert_eq!(node.0.expire(at(1_100)), [pair("web", 7)]);
     node.0.closed(&pair("web", 7));
@@ -186,12 +186,12 @@ fn a_restarted_daemon_adopts_what_stands_and_prolongs_it_only_by_a_grant_of_its_
     node.applied(19, &[]);
     node.0.adopt(at(1_500), pair("web", 7), at(2_400));
     node.0.adopt(at(1_500), pair("db", 1), at(2_400));
-    assert_eq!(node.0.expire(at(1_510)), [], "what it has applied may be old");
+    assert_eq!(node.0.expire(at(1_510)), [], "the applied state may be stale");
     assert_eq!(node.0.refresh(at(1_510)), []);
     assert_eq!(node.renews(1_520, 20), Granted::Waits(Revision(20)));
     node.applied(20, &[pair("web", 7), pair("db", 2)]);
     assert_eq!(node.0.refresh(at(1_530)), [(pair("web", 7), at(2_920))]);
-    assert_eq!(node.0.expire(at(1_530)), [pair("db", 1)], "another generation is not his");
+    assert_eq!(node.0.expire(at(1_530)), [pair("db", 1)], "the adopted generation is no longer owned");
 }
 
 #[test]
@@ -214,9 +214,9 @@ fn deadlines_that_nobody_can_have_granted_are_closed() {
 fn a_node_whose_clock_stood_still_closes_everything_before_it_acts() {
     let mut node = running();
     let request = node.0.ask(at(1_100));
-    // 800 ms passed for the leader that this node's clock knows nothing of.
+    // The leader's clock advanced 800 ms more than the local clock.
     let Granted::Paused(paused) = node.0.granted(at(1_105), &grant(request, 20, 1_902)) else {
-        panic!("it was not noticed")
+        panic!("the pause was not detected")
     };
     assert!(paused > ms(790) && paused <= ms(800), "{paused:?}");
     assert_eq!(node.0.expire(at(1_105)), [pair("web", 7)]);
@@ -227,7 +227,7 @@ fn a_node_whose_clock_stood_still_closes_everything_before_it_acts() {
     node.0.closed(&pair("web", 7));
     let request = node.0.ask(at(1_200));
     assert_eq!(node.0.granted(at(1_205), &grant(request, 20, 2_002)), Granted::Until(at(2_600)));
-    assert_eq!(node.0.open(at(1_205), &pair("web", 7)), Ok(at(2_600)), "and goes on with a lease of after");
+    assert_eq!(node.0.open(at(1_205), &pair("web", 7)), Ok(at(2_600)), "a lease after the pause is valid");
 }
 
 #[test]
@@ -241,8 +241,8 @@ fn requests_of_before_a_pause_are_answered_in_vain() {
 #[test]
 fn pauses_that_the_bound_counts_in_are_tolerated() {
     let mut node = running();
-    let figures = crate::Figures { assume_pause_below: Some(ms(1_000)), ..FIGURES };
-    node.0.set_settings(Settings::new(figures).unwrap());
+    let config = crate::Figures { assume_pause_below: Some(ms(1_000)), ..FIGURES };
+    node.0.set_settings(Settings::new(config).unwrap());
     let request = node.0.ask(at(1_100));
     assert_eq!(node.0.granted(at(1_105), &grant(request, 20, 1_902)), Granted::Until(at(2_500)));
 }

@@ -1,11 +1,11 @@
-//! The checks: the whole protocol holds, and nothing of it can be left out.
+//! Checks that the protocol is safe, and that each of its rules is necessary.
 
 use crate::model::world::{Broken, Kind, World};
 use stateright::{Checker, HasDiscoveries, Model};
 
 const PROPERTY: &str = "one owner is effective at a time";
 
-/// One leader.
+/// The base scenario, with a single leader.
 const STILL: World = World {
     broken: Broken::Nothing,
     kind: Kind::Gate,
@@ -20,13 +20,13 @@ const STILL: World = World {
     rounds: 2,
 };
 
-/// B may succeed A. Only spans of time count, so H's one request is sent in the first tick.
+/// B may succeed A. Only time intervals matter, so H sends its single request in the first tick.
 const SUCCESSION: World = World { succession: true, end: 5, requests: 1, asks_until: 0, rounds: 1, ..STILL };
 
-/// H's node is a guest, and paused for a tick at most.
+/// H is a virtual machine that may be paused for one tick.
 const GUEST: World = World { pauses: true, requests: 1, asks_until: 0, rounds: 1, ..STILL };
 
-/// H's processes are ended by a watchdog.
+/// A watchdog terminates H's processes.
 const WATCHED: World = World { kind: Kind::Process, end: 17, requests: 1, asks_until: 0, rounds: 1, ..STILL };
 
 fn holds(world: World) {
@@ -34,12 +34,12 @@ fn holds(world: World) {
     checker.assert_properties();
 }
 
-/// The world in which this is broken has a counterexample. (It is looked for until it is found.)
-fn fails(broken: Broken, world: World) {
-    let world = World { broken, ..world };
+/// Asserts that the mutation produces a counterexample. The search stops at the first one.
+fn fails(mutation: Broken, world: World) {
+    let world = World { broken: mutation, ..world };
     let found = HasDiscoveries::AnyOf([PROPERTY].into_iter().collect());
     let checker = world.checker().threads(2).finish_when(found).spawn_bfs().join();
-    assert!(checker.discovery(PROPERTY).is_some(), "{broken:?} was not noticed");
+    assert!(checker.discovery(PROPERTY).is_some(), "{mutation:?} was not detected");
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn over_a_change_of_leader_one_owner_is_effective_at_a_time() {
 
 #[test]
 fn over_a_change_of_leader_and_restarts_of_voters_one_owner_is_effective_at_a_time() {
-    // A successor would start at a tick that is not reached, if it waits as it should.
+    // The run ends before a successor that waits correctly can start, so only the safety property is checked.
     let world = World { restarts: true, end: 2, ..SUCCESSION };
     world.checker().threads(2).spawn_bfs().join().assert_no_discovery(PROPERTY);
 }

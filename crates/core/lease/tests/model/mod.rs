@@ -1,18 +1,18 @@
-//! The lease and the ownership protocol, checked exhaustively in a small world, with the real code.
+//! An exhaustive model check of the lease and ownership protocol in a small cluster, using the production code.
 //!
-//! Three nodes, A, B and H, all voters; one group, which H holds; A leads, and B may succeed it. In every
-//! order that there is: clocks run slow or fast, requests, rounds and grants are under way as long as they
-//! like or get lost, and everybody may be frozen between any two of his steps. The property is that H and a
-//! successor are never effective at the same time, judged on true time.
+//! The model has three voters, A, B and H, and one group, which H holds. A is the leader, and B may succeed it. The
+//! checker explores every interleaving: clocks run slow or fast; requests, rounds and grants are delayed arbitrarily
+//! or lost; and any node may stall between any two steps. The safety property is that H and a successor are never
+//! effective at the same real time.
 //!
-//! A proof that cannot fail proves nothing: `cases` also shortens every term of the inequality, and breaks
-//! every rule around it, one at a time, and expects a counterexample.
+//! To show that the check can fail, `cases` also shortens each term of the inequality and breaks each protocol rule,
+//! one at a time, and expects a counterexample.
 //!
-//! * `world`: the state, and what everybody can do.
-//! * `step`: what each step does. The rules that can be broken are all there, each at its place.
-//! * `cases`: the checks.
+//! * `world`: the state and the possible steps.
+//! * `step`: the transitions, including the mutations that break a rule.
+//! * `cases`: the tests.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod cases;
 mod step;

@@ -1,4 +1,4 @@
-//! What each step does, with the rule that it would break beside it.
+//! The transitions of the model. Each mutation is implemented next to the rule that it breaks.
 
 use crate::model::world::{A, B, Broken, H, Kind, LEASE, Leader, Log, State, Step, World, group, id, pair};
 use lease::authority::Applied;
@@ -8,7 +8,7 @@ use model::{Generation, Moment};
 use std::collections::BTreeMap;
 
 impl World {
-    /// Steps that may be possible; what is not, changes nothing.
+    /// Adds the candidate steps. A candidate that turns out to be impossible leaves the state unchanged.
     pub(crate) fn possible(&self, state: &State, steps: &mut Vec<Step>) {
         if self.over(state) {
             return;
@@ -28,7 +28,7 @@ impl World {
         if self.succession && state.leaders[B].is_none() {
             steps.extend([Step::Elect(A), Step::Elect(H)]);
         }
-        if state.leaders[B].as_ref().is_some_and(|leads| leads.told == 0) {
+        if state.leaders[B].as_ref().is_some_and(|leadership| leadership.told == 0) {
             steps.extend([Step::Evidence(A), Step::Evidence(H)]);
         }
         if self.restarts && !state.restarted {
@@ -36,15 +36,15 @@ impl World {
         }
     }
 
-    /// Whether H cannot become effective any more, and what it did last has arrived.
+    /// Returns whether H can no longer become effective and its last effects have arrived.
     fn over(&self, state: &State) -> bool {
-        let under_way = !state.requests.is_empty() || !state.grants.is_empty() || state.writing.is_some();
-        let waits = state.leaders.iter().flatten().any(|leads| leads.waiting);
+        let in_flight = !state.requests.is_empty() || !state.grants.is_empty() || state.writing.is_some();
+        let waits = state.leaders.iter().flatten().any(|leadership| leadership.waiting);
         let asks = state.asked < self.requests && state.tick <= self.asks_until;
-        // Until a successor may have started all the same, to see that one can.
+        // Continue until a successor can have started, so that the checker also sees a takeover.
         let slack = if self.kind == Kind::Process { 5 } else { 2 };
         let recent = state.effective() || state.last_effect.is_some_and(|last| state.tick <= last + slack);
-        !(under_way || waits || asks || recent || self.back)
+        !(in_flight || waits || asks || recent || self.back)
     }
 
     fn holders(&self, state: &State, steps: &mut Vec<Step>) {
@@ -59,7 +59,7 @@ impl World {
             steps.push(Step::Write);
         }
         if self.kind == Kind::Process {
-            // Earlier, both are what happens anyway.
+            // Before the deadline the watchdog is fed continuously, so these steps would add nothing.
             if state.holder.overdue(state.now(H)).next().is_some() {
                 steps.extend(
                     [Some(Step::Feed).filter(|_| state.feeding), Some(Step::Kill)].into_iter().flatten(),
@@ -72,18 +72,18 @@ impl World {
     }
 
     fn leaders(&self, state: &State, leader: usize, steps: &mut Vec<Step>) {
-        let Some(leads) = &state.leaders[leader] else { return };
+        let Some(leadership) = &state.leaders[leader] else { return };
         steps.extend(state.requests.iter().map(|request| Step::Arrive(leader, *request)));
-        // What nobody has asked for makes evidence later and grants nothing.
-        if leads.rounds < self.rounds && leads.waiting {
-            // Without a succession, who answers makes no difference.
+        // A round without a pending request only makes the evidence later, and grants nothing.
+        if leadership.rounds < self.rounds && leadership.waiting {
+            // Without a change of leader, it does not matter which voter responds.
             let answering = |other: &usize| *other != leader && (self.succession || *other == B);
             steps.extend([A, B, H].into_iter().filter(answering).map(|other| Step::Round(leader, other)));
         }
-        if leads.waiting {
+        if leadership.waiting {
             steps.push(Step::Issue(leader));
         }
-        if leads.applied != state.log {
+        if leadership.applied != state.log {
             steps.push(Step::LeaderApplies(leader));
         }
         if state.log == Log::HeldByH {
@@ -97,13 +97,13 @@ impl World {
         }
     }
 
-    /// Takes a step; whether it was possible.
+    /// Applies a step, and returns whether it was possible.
     pub(crate) fn take(&self, state: &mut State, step: Step) -> bool {
         match step {
             Step::Tick => self.tick(state, false),
             Step::TickPaused => self.tick(state, true),
             Step::Restart(node) => self.restart(state, node),
-            // However long it takes to send: as if it were under way for so long.
+            // A delay before sending is equivalent to a longer transit time.
             Step::Ask => {
                 state.asked += 1;
                 let request = state.holder.ask(state.now(H));
@@ -118,7 +118,7 @@ impl World {
                 state.feeding = false;
                 state.fed = state.now(H);
             }
-            // The kernel feeds it once more: nobody has said that it is to be disarmed.
+            // The device is closed without being disarmed, so the kernel feeds the watchdog once more.
             Step::Kill => {
                 state.killed = true;
                 state.fed = state.now(H);
@@ -126,8 +126,8 @@ impl World {
             Step::HolderApplies => self.holder_applies(state),
             Step::LeaderApplies(leader) => {
                 let (log, term) = (state.log, term_of(leader));
-                let Some(leads) = &mut state.leaders[leader] else { return false };
-                self.leader_applies(leads, log, term);
+                let Some(leadership) = &mut state.leaders[leader] else { return false };
+                self.leader_applies(leadership, log, term);
             }
             Step::Revoke(leader) => return self.revoke(state, leader),
             Step::Give(leader, back) => return self.give(state, leader, back),
@@ -158,7 +158,7 @@ impl World {
         let start =
             if self.broken == Broken::RestartedVoterForgets { Moment::default() } else { state.now(node) };
         state.voters[node] = Voter::new(start);
-        // A leader's life ends with its daemon's.
+        // A restart of the daemon ends its leadership.
         if node == A {
             state.leaders[A] = None;
         }
@@ -167,13 +167,13 @@ impl World {
 
     fn arrive(&self, state: &mut State, leader: usize, request: LeaseRequest) -> bool {
         let mut now = state.now(leader);
-        let Some(leads) = &mut state.leaders[leader] else { return false };
+        let Some(leadership) = &mut state.leaders[leader] else { return false };
         if self.broken == Broken::ArrivalDatedEarly {
             now = Moment(now.0.saturating_sub(std::time::Duration::from_millis(state.rates[leader])));
         }
-        let mark = if self.broken == Broken::RoundBefore { 0 } else { leads.rounds };
-        leads.authority.requested(now, Mark(mark), request);
-        leads.waiting = true;
+        let mark = if self.broken == Broken::RoundBefore { 0 } else { leadership.rounds };
+        leadership.authority.requested(now, Mark(mark), request);
+        leadership.waiting = true;
         state.requests.retain(|other| *other != request);
         true
     }
@@ -182,13 +182,13 @@ impl World {
         if !self.answers(state, leader, voter) {
             return false;
         }
-        let Some(leads) = &mut state.leaders[leader] else { return false };
-        leads.rounds += 1;
-        leads.quorum = leads.rounds;
+        let Some(leadership) = &mut state.leaders[leader] else { return false };
+        leadership.rounds += 1;
+        leadership.quorum = leadership.rounds;
         true
     }
 
-    /// Whether a voter answers a leader's message.
+    /// Delivers a leader's message to a voter, and returns whether the voter responds.
     fn answers(&self, state: &mut State, leader: usize, voter: usize) -> bool {
         let (term, now) = (term_of(leader), state.now(voter));
         if self.broken == Broken::VoterAnswersBoth {
@@ -203,10 +203,10 @@ impl World {
 
     fn issue(&self, state: &mut State, leader: usize) -> bool {
         let now = state.now(leader);
-        let Some(leads) = &mut state.leaders[leader] else { return false };
-        let quorum = if self.broken == Broken::NoQuorum { u64::MAX } else { leads.quorum };
-        let grants = leads.authority.grants(now, Mark(quorum), &mut state.voters[leader]);
-        leads.waiting &= grants.is_empty();
+        let Some(leadership) = &mut state.leaders[leader] else { return false };
+        let quorum = if self.broken == Broken::NoQuorum { u64::MAX } else { leadership.quorum };
+        let grants = leadership.authority.grants(now, Mark(quorum), &mut state.voters[leader]);
+        leadership.waiting &= grants.is_empty();
         state.grants.extend(&grants);
         !grants.is_empty()
     }
@@ -233,7 +233,7 @@ impl World {
         self.act(state);
     }
 
-    /// H's daemon does what its holder says.
+    /// Closes, opens and extends H's gate as its `LeaseHolder` requires.
     fn act(&self, state: &mut State) {
         let now = state.now(H);
         for pair in state.holder.expire(now) {
@@ -250,18 +250,18 @@ impl World {
             deadline = now.plus(LEASE);
         }
         state.writing = Some((deadline, now));
-        // A deadline does not care when it is written; nothing else is worth the states.
+        // An absolute deadline is independent of the time of the write, so write it now to reduce the state space.
         if self.kind == Kind::Gate && self.broken != Broken::RelativeGate {
             self.write(state);
         }
     }
 
     fn write(&self, state: &mut State) -> bool {
-        let Some((deadline, worked_out)) = state.writing.take() else { return false };
+        let Some((deadline, computed_at)) = state.writing.take() else { return false };
         let now = state.now(H);
         match self.kind {
             Kind::Gate if self.broken == Broken::RelativeGate => {
-                state.gate = Some(now.plus(deadline.since(worked_out)));
+                state.gate = Some(now.plus(deadline.since(computed_at)));
             }
             Kind::Gate => state.gate = Some(deadline),
             Kind::Process => state.running = true,
@@ -281,14 +281,14 @@ impl World {
     }
 
     fn revoke(&self, state: &mut State, leader: usize) -> bool {
-        let proposed = state.leaders[leader].as_ref().is_some_and(|leads| leads.applied == Log::HeldByH);
+        let proposed = state.leaders[leader].as_ref().is_some_and(|leadership| leadership.applied == Log::HeldByH);
         if state.log != Log::HeldByH || !proposed {
             return false;
         }
         if self.broken == Broken::WaitBeforeRevocation {
             let (as_of, groups) = (Log::HeldByH.revision(), Self::groups(Log::Revoked));
-            let Some(leads) = &mut state.leaders[leader] else { return false };
-            leads.authority.applied(Applied {
+            let Some(leadership) = &mut state.leaders[leader] else { return false };
+            leadership.authority.applied(Applied {
                 entry_term: term_of(leader),
                 as_of,
                 lease: LEASE,
@@ -304,11 +304,11 @@ impl World {
     }
 
     fn give(&self, state: &mut State, leader: usize, back: bool) -> bool {
-        let Some(leads) = &state.leaders[leader] else { return false };
+        let Some(leadership) = &state.leaders[leader] else { return false };
         let free =
-            leads.authority.takeover(state.now(leader), &group(), self.wait(), &Clocks::default(), &[])
+            leadership.authority.takeover(state.now(leader), &group(), self.wait(), &Clocks::default(), &[])
                 == Takeover::Now;
-        // Ownerships follow each other in the database, whatever a leader believes.
+        // The database enforces the order of ownership stages, regardless of the leader's view.
         let early = self.broken == Broken::WaitBeforeRevocation && state.log == Log::HeldByH;
         if !free || state.log != Log::Revoked && !early {
             return false;
@@ -325,11 +325,11 @@ impl World {
         true
     }
 
-    /// Whoever commits something applies it first. A later leader has it from its election on.
+    /// Commits an entry. The committing leader applies it at once; a later leader has it from its election on.
     fn commit(&self, state: &mut State, leader: usize, log: Log) {
         state.log = log;
-        if let Some(leads) = &mut state.leaders[leader] {
-            self.leader_applies(leads, log, term_of(leader));
+        if let Some(leadership) = &mut state.leaders[leader] {
+            self.leader_applies(leadership, log, term_of(leader));
         }
     }
 
@@ -358,14 +358,14 @@ impl World {
             return false;
         }
         let Some(age) = state.voters[voter].evidence(then, 2) else { return false };
-        let Some(leads) = &mut state.leaders[B] else { return false };
-        leads.authority.evidence(now, id(voter), age);
-        leads.told += 1;
+        let Some(leadership) = &mut state.leaders[B] else { return false };
+        leadership.authority.evidence(now, id(voter), age);
+        leadership.told += 1;
         true
     }
 }
 
-/// While its lease is valid, H feeds its watchdog all the time, and has always just found that it may.
+/// While its lease is valid, H feeds the watchdog continuously, and has always just checked that it may feed it again.
 fn feed(state: &mut State) {
     if !state.killed && state.watched() && state.holder.overdue(state.now(H)).next().is_none() {
         (state.fed, state.feeding) = (state.now(H), true);
@@ -376,8 +376,8 @@ fn term_of(leader: usize) -> u64 {
     if leader == B { 2 } else { 1 }
 }
 
-/// Whether a majority still follows this leader. Their answers would be evidence; they are not noted, which
-/// leaves the next leader with less to go by than it has.
+/// Returns whether a majority still follows this leader. Their responses to the commit are not recorded, so the next
+/// leader gets less evidence than it would in a real cluster.
 fn commits(state: &State, leader: usize) -> bool {
     state.terms.iter().filter(|term| **term <= term_of(leader)).count() >= 2
         && state.terms[leader] <= term_of(leader)

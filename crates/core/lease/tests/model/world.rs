@@ -1,8 +1,8 @@
-//! The small world: its state, and what everybody can do in it.
+//! The state of the model and its possible steps.
 //!
-//! True time goes in ticks of four milliseconds. A slow clock goes on by three in a tick and a fast one by
-//! five, which is a drift of a quarter either way; nothing between is worse. The figures are chosen such that
-//! the bounds are whole ticks of a fast clock, so that every term shows.
+//! Real time advances in ticks of 4 ms. A slow clock advances 3 ms per tick and a fast clock 5 ms, a drift of 25 % in
+//! either direction. Rates in between are no worse. The parameters make every bound a whole number of ticks on a fast
+//! clock, so that omitting any term has a visible effect.
 
 use lease::settings::Figures;
 use lease::{Authority, Bound, Guard, Holder, Means, Need, Ownership, Pair, Settings, Stage, Voter, Wait};
@@ -13,7 +13,7 @@ use stateright::{Model, Property};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The nodes. Each is its index in the arrays of the state.
+/// The nodes, as indexes into the arrays of the state.
 pub(crate) const A: usize = 0;
 pub(crate) const B: usize = 1;
 pub(crate) const H: usize = 2;
@@ -22,94 +22,94 @@ pub(crate) const SLOW: u64 = 3;
 pub(crate) const FAST: u64 = 5;
 pub(crate) const TICK: u64 = 4;
 
-/// What the clocks say then: far enough from nothing, so that "long ago" can be said.
+/// The initial clock reading in milliseconds. Large enough that time zero lies before any wait.
 const BEGINNING: u64 = 100;
 
 pub(crate) fn id(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }
 
-/// The rules that can be broken, and the terms that can be missing.
+/// A mutation: a broken rule or an omitted term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Broken {
     Nothing,
-    /// ρ is taken for zero.
+    /// ρ is assumed to be zero.
     NoDrift,
-    /// ε is taken for nothing.
+    /// ε is assumed to be zero.
     NoInFlight,
-    /// A pause of a guest is not counted in.
+    /// The wait omits the pause of a guest.
     NoPause,
-    /// The watchdog's time-out is counted twice.
+    /// The wait includes the watchdog timeout twice instead of three times.
     WatchdogTwice,
-    /// L counts from the grant's arrival.
+    /// The lease starts when the grant arrives.
     FromReceipt,
-    /// The leader dates a request's arrival by a clock that it read before.
+    /// The leader dates a request with a clock reading taken before it arrived.
     ArrivalDatedEarly,
-    /// Grants need no quorum.
+    /// Grants are issued without a quorum.
     NoQuorum,
-    /// A round that was begun before the request arrived counts.
+    /// A round that started before the request arrived confirms the request.
     RoundBefore,
-    /// The wait begins when the revocation is proposed, not when it is applied.
+    /// The wait starts when the revocation is proposed instead of when it is applied.
     WaitBeforeRevocation,
-    /// A grant counts whatever its node has applied.
+    /// A grant takes effect regardless of the revision that its node has applied.
     RenewedAfterRevocation,
     /// The successor starts before its ownership is committed.
     StartBeforeCommit,
-    /// A new leader waits for nothing.
+    /// A new leader does not wait for the leases of its predecessor.
     NewLeaderDoesNotWait,
-    /// A new leader believes less than a majority.
+    /// A new leader accepts evidence from less than a majority.
     EvidenceOfOne,
-    /// A voter that was restarted says that it answered nobody.
+    /// A restarted voter reports that it never responded to a leader.
     RestartedVoterForgets,
-    /// A voter goes on answering the old leader after it has told the new one.
+    /// A voter keeps responding to the old leader after it has reported to the new one.
     VoterAnswersBoth,
-    /// The gate gets a remaining time in place of a deadline.
+    /// The gate gets a relative timeout instead of an absolute deadline.
     RelativeGate,
 }
 
-/// How H's copy of the group ends.
+/// The mechanism that stops the group on H.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Its gate closes.
     Gate,
-    /// A watchdog ends the node.
+    /// A watchdog resets the node.
     Process,
 }
 
-/// What is checked.
+/// The scenario to check.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct World {
     pub(crate) broken: Broken,
     pub(crate) kind: Kind,
     /// Whether B may succeed A.
     pub(crate) succession: bool,
-    /// Whether H may be paused, for a tick.
+    /// Whether H may be paused for one tick.
     pub(crate) pauses: bool,
     /// Whether voters may be restarted.
     pub(crate) restarts: bool,
-    /// Whether A and H have been through a round before anything else.
+    /// Whether A has completed a round with H before the first step.
     pub(crate) round_before: bool,
-    /// Whether H may get the group back.
+    /// Whether H may regain the group.
     pub(crate) back: bool,
-    /// Until when, in ticks.
+    /// The last tick.
     pub(crate) end: u64,
-    /// How many requests H sends, and until when.
+    /// The maximum number of requests that H sends, no later than tick `last_request_tick`.
     pub(crate) requests: u64,
     pub(crate) asks_until: u64,
     pub(crate) rounds: u64,
 }
 
-/// L.
+/// The lease duration, L.
 pub(crate) const LEASE: Duration = Duration::from_millis(12);
-/// ε, and the longest pause: a tick.
+/// The in-flight time ε, and also the longest pause: one tick.
 pub(crate) const IN_FLIGHT: Duration = Duration::from_millis(TICK);
-/// W+δ: four ticks of a slow clock. At each step something happens a tick before it is over at the latest.
+/// W+δ: four ticks of a slow clock. In each watchdog period, the next event occurs at least one tick before expiry.
 pub(crate) const WATCHDOG: Duration = Duration::from_millis(4 * SLOW);
 
 impl World {
     pub(crate) fn settings(&self) -> Settings {
         Settings::new(Figures {
-            // Here everything happens at any time; whether often enough is another question.
+            // Any step can occur at any time in the model. Liveness is not checked, so these timers are irrelevant.
             heartbeat: Duration::from_nanos(1),
             election_max: Duration::from_nanos(1),
             lease: LEASE,
@@ -125,7 +125,7 @@ impl World {
         let settings = self.settings();
         let timeout = if self.broken == Broken::WatchdogTwice { WATCHDOG * 2 / 3 } else { WATCHDOG };
         let watchdog = settings.watchdog(timeout, Duration::ZERO).unwrap();
-        let means = Means {
+        let capabilities = Means {
             watchdog: Some(watchdog).filter(|_| self.kind == Kind::Process),
             guest: self.pauses && self.broken != Broken::NoPause,
         };
@@ -134,13 +134,13 @@ impl World {
             Kind::Process => (Exclusive::Process, Guard::None),
         };
         let need = Need { resource: "ip".parse().unwrap(), exclusive, guard };
-        match Bound::new(&settings, means, &[need]).wait() {
+        match Bound::new(&settings, capabilities, &[need]).wait() {
             Wait::For(wait) if self.broken == Broken::NoInFlight => Wait::For(wait - IN_FLIGHT * 5 / 4),
             wait => wait,
         }
     }
 
-    /// The ownership at each step of the log.
+    /// Returns the ownerships at a position of the log.
     pub(crate) fn groups(log: Log) -> BTreeMap<GroupName, Ownership> {
         let of = |owner, generation, stage| Ownership { owner: id(owner), generation, stage };
         let ownership = match log {
@@ -161,7 +161,7 @@ pub(crate) fn pair(generation: u64) -> Pair {
     Pair { group: group(), generation: Generation(generation) }
 }
 
-/// What is committed.
+/// The committed position of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Log {
     HeldByH,
@@ -171,7 +171,7 @@ pub(crate) enum Log {
 }
 
 impl Log {
-    /// A number that grows with it.
+    /// Returns the revision, which increases with the position.
     pub(crate) fn revision(self) -> model::Revision {
         model::Revision(match self {
             Self::HeldByH => 1,
@@ -181,17 +181,17 @@ impl Log {
     }
 }
 
-/// A leader.
+/// The state of a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Leader {
     pub(crate) authority: Authority,
     pub(crate) applied: Log,
-    /// Rounds begun, and the latest that a majority has answered.
+    /// The number of rounds started. `quorum` is the latest round that a majority has responded to.
     pub(crate) rounds: u64,
     pub(crate) quorum: u64,
-    /// Whether a request may wait.
+    /// Whether a request may be pending.
     pub(crate) waiting: bool,
-    /// How many voters' evidence has come.
+    /// The number of voters whose evidence has arrived.
     pub(crate) told: usize,
 }
 
@@ -203,7 +203,7 @@ pub(crate) struct State {
     pub(crate) paused: bool,
     pub(crate) restarted: bool,
     pub(crate) voters: [Voter; 3],
-    /// The term that is on each voter's disk.
+    /// The persisted term of each voter.
     pub(crate) terms: [u64; 3],
     pub(crate) leaders: [Option<Leader>; 2],
     pub(crate) log: Log,
@@ -212,46 +212,46 @@ pub(crate) struct State {
     pub(crate) requests: Vec<LeaseRequest>,
     pub(crate) grants: Vec<LeaseGrant>,
     pub(crate) asked: u64,
-    /// What H has worked out and not written yet: the deadline, and the clock then.
+    /// A deadline that H has computed but not yet written, and the time at which it was computed.
     pub(crate) writing: Option<(Moment, Moment)>,
-    /// H's gate.
+    /// The deadline in H's gate.
     pub(crate) gate: Option<Moment>,
-    /// H's processes run.
+    /// Whether H's processes are running.
     pub(crate) running: bool,
-    /// Its watchdog was last fed then.
+    /// The time at which H's watchdog was last fed.
     pub(crate) fed: Moment,
-    /// H has found its lease valid, and is about to feed it.
+    /// Whether H has found its lease valid and is about to feed the watchdog.
     pub(crate) feeding: bool,
-    /// H's daemon was killed. What it started goes on.
+    /// Whether H's daemon was killed. The processes that it started keep running.
     pub(crate) killed: bool,
     /// The last tick in which H was effective.
     pub(crate) last_effect: Option<u64>,
-    /// B runs the group.
+    /// Whether B runs the group.
     pub(crate) successor: bool,
 }
 
-/// What can happen next.
+/// A transition of the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
     Tick,
-    /// H's clock stands still for a tick.
+    /// A tick during which H's clock is paused.
     TickPaused,
     Restart(usize),
     Ask,
     Arrive(usize, LeaseRequest),
-    /// A leader begins a round, and one more voter answers.
+    /// A leader starts a round, and one other voter responds.
     Round(usize, usize),
     Issue(usize),
     Receive(LeaseGrant),
     Write,
     /// H's daemon feeds its watchdog for the last time.
     Feed,
-    /// H's daemon is killed, which closes its watchdog.
+    /// H's daemon is killed, which closes the watchdog device.
     Kill,
     HolderApplies,
     LeaderApplies(usize),
     Revoke(usize),
-    /// Whether H gets it back.
+    /// A leader assigns the group: back to H if the flag is set, otherwise to B.
     Give(usize, bool),
     Elect(usize),
     Evidence(usize),
@@ -262,8 +262,8 @@ impl Model for World {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        // Nobody is in danger by a leader that counts slowly, nor by a voter whose answer seems younger than
-        // it is. H is both a holder, who lives longer if it is slow, and a voter.
+        // A slow clock on a leader, or on a voter that then understates the age of its response, only lengthens the
+        // wait. H needs both rates: it is a voter, and also the holder, whose lease lasts longer on a slow clock.
         [SLOW, FAST].map(|holder| self.beginning([FAST, FAST, holder])).into()
     }
 
@@ -334,17 +334,17 @@ impl State {
         Moment::from_ms(self.clocks[node])
     }
 
-    /// Whether H is effective during the present tick.
+    /// Returns whether H is effective during the current tick.
     pub(crate) fn effective(&self) -> bool {
         self.gate.is_some_and(|deadline| self.now(H) < deadline) || self.running && self.watched()
     }
 
-    /// Whether H's watchdog has not restarted it.
+    /// Returns whether H's watchdog has not expired yet.
     pub(crate) fn watched(&self) -> bool {
         self.now(H) < self.fed.plus(WATCHDOG)
     }
 
-    /// What H sent to the end of its last tick is under way for one more.
+    /// Returns whether H and its successor overlap. Packets from H's last effective tick are in flight for one more.
     fn doubled(&self) -> bool {
         let last = if self.effective() { Some(self.tick) } else { self.last_effect };
         self.successor && last.is_some_and(|last| self.tick <= last + 1)

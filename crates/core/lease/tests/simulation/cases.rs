@@ -1,32 +1,33 @@
-//! The cases: thousands of seeds in which nothing may happen, and every rule broken once.
+//! Runs thousands of seeds that must be free of violations, and checks that every mutation causes one.
 
 use crate::seed_range::seeds;
-use crate::simulation::world::{Broken, run};
+use crate::simulation::world::{Mutation, run};
 
-/// Each is twenty-four seconds of three nodes.
+/// Each seed simulates three nodes for 24 s.
 const SEEDS: u64 = 2_500;
 
-/// So many show every broken rule, the rarest too.
+/// Enough seeds to detect every mutation, including the rarest.
 const MUTATION_SEEDS: u64 = 5_000;
 
 #[test]
 fn no_group_is_ever_effective_on_two_nodes_and_all_run_in_the_end_in_all_seeds() {
     let (mut moves, mut count) = (0, 0);
     for seed in seeds(SEEDS) {
-        let outcome = run(seed, Broken::Nothing);
+        let outcome = run(seed, Mutation::None);
         assert!(outcome.violations.is_empty(), "seed {seed}: {:?}", outcome.violations);
-        assert!(outcome.all_run, "seed {seed}: not all groups run in the end");
+        assert!(outcome.all_run, "seed {seed}: not all groups are running at the end");
         moves += outcome.moves;
         count += 1;
     }
-    assert!(moves > 3 * count, "{moves} moves: the world is too quiet");
+    assert!(moves > 3 * count, "{moves} moves are too few to exercise takeovers");
 }
 
-/// One of the seeds shows it. The one that did so last is tried first; a change of the code can make it another.
-fn seen(broken: Broken, last: u64) {
+/// Asserts that some seed detects the mutation. `last` is the seed that detected it most recently and is tried first;
+/// after a code change another seed may be needed.
+fn assert_detected(broken: Mutation, last: u64) {
     let mut seeds = std::iter::once(last).chain(0..MUTATION_SEEDS);
     let found = seeds.find(|seed| !run(*seed, broken).violations.is_empty());
-    assert!(found.is_some(), "{broken:?} was not seen in {MUTATION_SEEDS} seeds");
+    assert!(found.is_some(), "{broken:?} was not detected in {MUTATION_SEEDS} seeds");
 }
 
 macro_rules! broken {
@@ -34,31 +35,31 @@ macro_rules! broken {
         $(
             #[test]
             fn $name() {
-                seen(Broken::$broken, $seed);
+                assert_detected(Mutation::$broken, $seed);
             }
         )*
     };
 }
 
 broken! {
-    a_bound_without_drift_is_seen: NoDrift = 37,
-    a_bound_without_what_is_in_flight_is_seen: NoInFlight = 37,
-    a_bound_without_pauses_is_seen: NoPause = 372,
-    a_lease_counted_from_receipt_is_seen: FromReceipt = 37,
-    an_arrival_that_is_dated_early_is_seen: ArrivalDatedEarly = 9,
-    grants_without_a_quorum_are_seen: NoQuorum = 27,
-    a_round_begun_before_the_request_is_seen: RoundBefore = 27,
-    renewals_after_the_revocation_are_seen: RenewedAfterRevocation = 183,
-    starts_before_the_commit_are_seen: StartBeforeCommit = 0,
-    a_new_leader_that_does_not_wait_is_seen: NewLeaderDoesNotWait = 1,
-    evidence_of_one_voter_is_seen: EvidenceOfOne = 653,
-    a_restarted_voter_that_forgets_is_seen: RestartedVoterForgets = 92,
-    a_voter_that_answers_both_leaders_is_seen: VoterAnswersBoth = 1061,
-    a_gate_with_a_remaining_time_is_seen: RelativeGate = 37,
-    a_life_that_is_taken_for_another_is_seen: SameLife = 4439,
-    what_is_adopted_for_good_is_seen: AdoptedForGood = 382,
-    a_release_before_the_close_is_seen: ReleasedBeforeClosed = 213,
-    writes_that_overtake_a_close_are_seen: WritesOutOfOrder = 2,
-    a_clock_that_stops_in_suspend_is_seen: MonotonicClock = 11,
-    a_leader_that_asks_no_other_clock_is_seen: NoWitness = 6,
+    bound_without_drift_is_detected: NoDrift = 37,
+    bound_without_in_flight_time_is_detected: NoInFlight = 37,
+    bound_without_pauses_is_detected: NoPause = 372,
+    lease_counted_from_receipt_is_detected: FromReceipt = 37,
+    early_arrival_timestamp_is_detected: ArrivalDatedEarly = 9,
+    grant_without_quorum_is_detected: NoQuorum = 27,
+    round_started_before_request_is_detected: RoundBefore = 27,
+    renewal_after_revocation_is_detected: RenewedAfterRevocation = 183,
+    start_before_commit_is_detected: StartBeforeCommit = 0,
+    new_leader_without_wait_is_detected: NewLeaderDoesNotWait = 1,
+    evidence_of_one_voter_is_detected: EvidenceOfOne = 653,
+    restarted_voter_without_start_time_is_detected: RestartedVoterForgets = 92,
+    voter_responding_to_both_leaders_is_detected: VoterAnswersBoth = 1061,
+    gate_with_relative_timeout_is_detected: RelativeGate = 37,
+    reused_incarnation_is_detected: SameIncarnation = 4439,
+    adopted_gate_extended_without_grant_is_detected: ExtendsAdoptedGate = 382,
+    release_before_close_is_detected: ReleasedBeforeClosed = 213,
+    write_reordered_after_close_is_detected: WritesOutOfOrder = 2,
+    clock_that_stops_in_suspend_is_detected: MonotonicClock = 11,
+    wait_without_peer_clock_confirmation_is_detected: NoPeerClock = 6,
 }

@@ -1,20 +1,20 @@
-//! A node's clock, and dice.
+//! A simulated node clock and a deterministic random number generator.
 
 use model::Moment;
 use std::time::Duration;
 
-/// A clock that runs at a constant rate, and may stop.
+/// A clock that runs at a constant rate, and can be paused, advanced or reset.
 #[derive(Debug, Clone)]
 pub(crate) struct Clock {
-    /// True time in microseconds, and what the clock said then, in nanoseconds.
+    /// A reference point: the real time in microseconds, and the clock's reading at that time in nanoseconds.
     set: (u64, u64),
-    /// Nanoseconds that it goes on in a microsecond.
+    /// The number of nanoseconds that the clock advances per real microsecond.
     rate: u64,
 }
 
 impl Clock {
-    pub(crate) fn new(at_us: u64, says_ns: u64, rate: u64) -> Self {
-        Self { set: (at_us, says_ns), rate }
+    pub(crate) fn new(at_us: u64, reading_ns: u64, rate: u64) -> Self {
+        Self { set: (at_us, reading_ns), rate }
     }
 
     pub(crate) fn ns(&self, at_us: u64) -> u64 {
@@ -25,29 +25,29 @@ impl Clock {
         Moment(Duration::from_nanos(self.ns(at_us)))
     }
 
-    /// The true time at which it says this, or has said it.
+    /// Returns the real time at which the clock reads `moment`, but no earlier than the reference point.
     pub(crate) fn when(&self, moment: Moment) -> u64 {
         let ns = u64::try_from(moment.0.as_nanos()).unwrap();
         if ns <= self.set.1 { self.set.0 } else { self.set.0 + (ns - self.set.1).div_ceil(self.rate) }
     }
 
-    /// It stands still from now on for so long.
+    /// Pauses the clock at `at_us` for `for_us`.
     pub(crate) fn stop(&mut self, at_us: u64, for_us: u64) {
         self.set = (at_us + for_us, self.ns(at_us));
     }
 
-    /// It goes ahead by so much at once.
+    /// Advances the clock by `ahead_ns` at once.
     pub(crate) fn jump(&mut self, at_us: u64, ahead_ns: u64) {
         self.set = (at_us, self.ns(at_us) + ahead_ns);
     }
 
-    /// A machine starts again, and its clock at nothing.
+    /// Resets the clock to zero, as a reboot does.
     pub(crate) fn reset(&mut self, at_us: u64) {
         self.set = (at_us, 0);
     }
 }
 
-/// Numbers out of a seed (splitmix64).
+/// A seeded pseudorandom number generator (splitmix64).
 #[derive(Debug, Clone)]
 pub(crate) struct Dice(pub(crate) u64);
 
@@ -60,12 +60,12 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// From `least` to before `end`.
-    pub(crate) fn within(&mut self, least: u64, end: u64) -> u64 {
-        least + self.next() % (end - least)
+    /// Returns a number in `min..end`.
+    pub(crate) fn within(&mut self, min: u64, end: u64) -> u64 {
+        min + self.next() % (end - min)
     }
 
-    /// True in so many of a hundred cases.
+    /// Returns `true` with the given probability in percent.
     pub(crate) fn percent(&mut self, percent: u64) -> bool {
         self.next() % 100 < percent
     }

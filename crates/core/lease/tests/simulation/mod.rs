@@ -1,14 +1,14 @@
-//! The lease in a bad world: three nodes with drifting clocks, on a network that loses, delays and repeats,
-//! frozen between any two of their steps, killed, restarted and suspended, under leaders that change.
+//! A randomized simulation of the lease protocol under faults. Three nodes have drifting clocks and a network that
+//! loses, delays and duplicates messages. Nodes stall between any two steps, are killed, restarted and suspended, and
+//! the leader changes.
 //!
-//! Everything follows from a seed. The code under test is the real one; around it are a small replicated log
-//! (`raft`), the daemon's part as the crate's documentation asks for it (`shell`), and everything that can
-//! happen (`world`). The `referee` stands outside: it knows true time and what the kernels' gates let
-//! through, and nothing of leases.
+//! Each run is determined by its seed. The production code is surrounded by a minimal replicated log (`raft`), a daemon
+//! that follows the crate's documented obligations (`shell`), and the event queue with its faults (`world`). The
+//! `referee` is independent: it knows only real time and the state of the gates, and nothing about leases.
 //!
-//! `cases` runs thousands of seeds, and then breaks the rules one at a time and expects the referee to see.
+//! `cases` runs thousands of seeds, then breaks the rules one at a time and expects the referee to detect each.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod cases;
 mod clock;

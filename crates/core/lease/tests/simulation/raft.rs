@@ -1,5 +1,5 @@
-//! A replicated log, as small as it can be and still go wrong like a real one: terms, votes, leaders that
-//! do not know that they have been replaced. Logs are short, so they are sent whole.
+//! A minimal replicated log with the failure modes of a real one: terms, votes, and leaders that do not know that they
+//! have been replaced. Logs are short, so each message carries the whole log.
 
 use crate::simulation::world::{GROUPS, NODES};
 use lease::{Ownership, Stage};
@@ -14,11 +14,11 @@ pub(crate) enum Command {
     Nothing,
     Revoke(usize, Generation),
     Release(usize, Generation),
-    /// A new owner, after this generation.
+    /// Assigns a group to a node, provided that the group is still in the given generation.
     Own(usize, Generation, usize),
 }
 
-/// What a node has on its disk.
+/// The persistent state of a node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Disk {
     pub(crate) term: u64,
@@ -31,7 +31,7 @@ impl Disk {
         (self.log.last().map_or(0, |(term, _)| *term), self.log.len())
     }
 
-    /// What a leader has sent. An older, shorter message of his takes nothing away.
+    /// Stores the log from a leader. A delayed message with a shorter log does not truncate it.
     pub(crate) fn take(&mut self, log: &[(u64, Command)]) {
         if !self.log.starts_with(log) {
             self.log = log.to_vec();
@@ -39,7 +39,7 @@ impl Disk {
     }
 }
 
-/// What has been applied.
+/// The applied state.
 #[derive(Debug, Clone)]
 pub(crate) struct Database {
     pub(crate) applied: usize,

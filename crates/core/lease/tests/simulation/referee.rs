@@ -1,16 +1,17 @@
-//! Who is effective, on true time. It shares nothing with the code under test but the moments in gates.
+//! Checks in real time that no group is effective on two nodes. Its only inputs from the code under test are the
+//! deadlines written to gates.
 
 use crate::simulation::clock::Clock;
 use crate::simulation::world::{GROUPS, NODES};
 use model::Moment;
 
-/// What was sent through a gate just before it closed by itself may have an effect for so long.
+/// Packets sent just before a gate's deadline can have an effect for this long.
 pub(crate) const IN_FLIGHT_US: u64 = 50_000;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Gate {
     deadline: Option<Moment>,
-    /// When what passed it last has arrived.
+    /// The time by which the last packet through this gate has arrived.
     quiet_from_us: u64,
 }
 
@@ -18,13 +19,13 @@ struct Gate {
 pub(crate) struct Referee {
     gates: [[Gate; GROUPS]; NODES],
     pub(crate) violations: Vec<String>,
-    /// How often each group became effective on another node than before.
+    /// The number of times that a group became effective on a different node.
     pub(crate) moves: usize,
     last: [Option<usize>; GROUPS],
 }
 
 impl Referee {
-    /// A gate is written, or closed.
+    /// Writes a deadline to a gate, or closes the gate if `deadline` is `None` or has passed.
     pub(crate) fn write(
         &mut self,
         at_us: u64,
@@ -36,14 +37,14 @@ impl Referee {
         self.settle(at_us, clocks);
         self.gates[node][group].deadline = deadline.filter(|deadline| *deadline > clocks[node].now(at_us));
         if self.gates[node][group].deadline.is_none() {
-            // What a node has closed itself, and says so, is over (design, section 5: "released: at once").
+            // By design, a group that its node has closed and released may be taken over immediately.
             self.gates[node][group].quiet_from_us = self.gates[node][group].quiet_from_us.min(at_us);
             return;
         }
         for other in (0..NODES).filter(|other| *other != node) {
             let gate = self.gates[other][group];
             if gate.deadline.is_some() || gate.quiet_from_us > at_us {
-                self.violations.push(format!("at {at_us} us group {group}: node {node} beside node {other}"));
+                self.violations.push(format!("at {at_us} us: group {group} is on nodes {node} and {other}"));
             }
         }
         if self.last[group].replace(node).is_some_and(|last| last != node) {
@@ -51,7 +52,7 @@ impl Referee {
         }
     }
 
-    /// A machine is gone, with what it had sent.
+    /// Removes all gates of a machine that has crashed. No in-flight time applies.
     pub(crate) fn gone(&mut self, at_us: u64, node: usize, clocks: &[Clock]) {
         self.settle(at_us, clocks);
         for gate in &mut self.gates[node] {
@@ -59,7 +60,7 @@ impl Referee {
         }
     }
 
-    /// Closes what has reached its deadline. Called before a clock changes its course, too.
+    /// Closes the gates that have reached their deadline. Must also be called before a clock is paused or advanced.
     pub(crate) fn settle(&mut self, at_us: u64, clocks: &[Clock]) {
         for (gates, clock) in self.gates.iter_mut().zip(clocks) {
             for gate in gates {
@@ -72,12 +73,12 @@ impl Referee {
         }
     }
 
-    /// The deadline in a gate that stands.
+    /// Returns the deadline of an open gate.
     pub(crate) fn deadline(&self, node: usize, group: usize) -> Option<Moment> {
         self.gates[node][group].deadline
     }
 
-    /// The only node on which a group is effective.
+    /// Returns the node on which a group is effective, if any.
     pub(crate) fn owner(&mut self, at_us: u64, group: usize, clocks: &[Clock]) -> Option<usize> {
         self.settle(at_us, clocks);
         (0..NODES).find(|node| self.gates[*node][group].deadline.is_some())

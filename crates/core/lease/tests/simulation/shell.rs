@@ -1,11 +1,11 @@
-//! The daemon's part: what the crate's documentation asks of whoever drives it, around a replicated log.
+//! A simulated daemon that drives the lease state machines on top of a replicated log, as the crate documents it.
 //!
-//! What a daemon does on hearing something is worked out at once and carried out a little later, in order,
-//! so that it can be frozen between the two.
+//! The daemon decides on each input immediately, and executes the resulting effects slightly later and in order, so
+//! that it can stall between decision and execution.
 
 use crate::simulation::raft::{Command, Database, Disk, id};
 use crate::simulation::world::{
-    Broken, DRIFT_PPM, Event, GROUPS, HEALED_US, HEARTBEAT_US, Message, NODES, World, descending,
+    Mutation, DRIFT_PPM, Event, GROUPS, HEALED_US, HEARTBEAT_US, Message, NODES, World, descending,
 };
 use lease::authority::Applied;
 use lease::{Authority, Clocks, Granted, Holder, Mark, Pair, Settings, Stage, Takeover, Voter};
@@ -18,7 +18,7 @@ const LEASE: Duration = Duration::from_millis(1_400);
 
 const SUSPICION: Duration = Duration::from_millis(250);
 
-/// Something worked out and still to be done.
+/// An action that has been decided but not yet executed.
 #[derive(Debug, Clone)]
 pub(crate) enum Effect {
     Send(usize, Message),
@@ -26,16 +26,16 @@ pub(crate) enum Effect {
     Close(Pair),
 }
 
-/// A leader's own.
+/// The state that only a leader has.
 pub(crate) struct Leads {
     authority: Authority,
     matched: [usize; NODES],
-    /// The latest mark that each voter has sent back.
+    /// The latest mark that each voter has acknowledged.
     marks: [u64; NODES],
     heard: [Moment; NODES],
 }
 
-/// A daemon in one life, with the disk that outlives it.
+/// One incarnation of a daemon, with the disk that survives restarts.
 pub(crate) struct Shell {
     pub(crate) life: u64,
     pub(crate) up: bool,
@@ -48,10 +48,10 @@ pub(crate) struct Shell {
     leader: Option<usize>,
     leads: Option<Leads>,
     votes: BTreeSet<usize>,
-    /// When a leader was last heard, or an election called; and how long this one is waited for.
+    /// The start of the election timer (last contact with a leader, or last election), and its timeout.
     quiet: (Moment, Duration),
     closing: BTreeSet<Pair>,
-    /// When its loop last looked at its clock.
+    /// The clock reading at the last tick.
     looked: Moment,
     effects_until_us: u64,
 }
@@ -100,18 +100,18 @@ impl World {
         let shell = &mut self.shells[node];
         let (disk, life) = (std::mem::take(&mut shell.disk), shell.life);
         *shell = Shell { disk, life, ..Shell::new(node, now, settings) };
-        // What is committed is on the disk, but how far is not known before a leader says so.
-        let life = if self.broken == Broken::SameLife { 1 } else { life };
+        // Committed entries are on disk, but the commit index is unknown until a leader sends it.
+        let life = if self.broken == Mutation::SameIncarnation { 1 } else { life };
         shell.holder = Holder::new(id(node), incarnation(life), settings);
-        if self.broken == Broken::RestartedVoterForgets {
+        if self.broken == Mutation::RestartedVoterForgets {
             shell.voter = Voter::new(Moment::default());
         }
         for group in 0..GROUPS {
-            // The gate's map says which generation it was opened for.
+            // The gate's map records the generation for which it was opened.
             let Some(deadline) = self.referee.deadline(node, group) else { continue };
             let generation = self.gate_generations[node][group];
             self.shells[node].holder.adopt(now, pair(group, generation), deadline);
-            if self.broken == Broken::AdoptedForGood {
+            if self.broken == Mutation::ExtendsAdoptedGate {
                 self.effect(node, Effect::Write(group, now.plus(LEASE), now));
             }
         }
@@ -123,7 +123,7 @@ impl World {
 
     fn effect(&mut self, node: usize, effect: Effect) {
         let soon = self.now_us + self.dice.within(5, 300);
-        if self.broken == Broken::WritesOutOfOrder && matches!(effect, Effect::Write(..)) {
+        if self.broken == Mutation::WritesOutOfOrder && matches!(effect, Effect::Write(..)) {
             let late = soon + self.dice.within(0, 400_000);
             self.push(late, node, self.shells[node].life, Event::Effect(effect));
             return;
@@ -150,10 +150,10 @@ impl World {
     fn carry_out(&mut self, node: usize, effect: Effect) {
         match effect {
             Effect::Send(to, message) => self.send(node, to, message),
-            Effect::Write(group, deadline, worked_out) => {
-                let late = self.broken == Broken::RelativeGate;
+            Effect::Write(group, deadline, computed_at) => {
+                let late = self.broken == Mutation::RelativeGate;
                 let now = self.now(node);
-                let deadline = if late { now.plus(deadline.since(worked_out)) } else { deadline };
+                let deadline = if late { now.plus(deadline.since(computed_at)) } else { deadline };
                 self.referee.write(self.now_us, node, group, Some(deadline), &self.clocks);
             }
             Effect::Close(pair) => {
@@ -168,16 +168,16 @@ impl World {
 
     fn release(&mut self, node: usize, pair: &Pair) {
         let ownership = self.shells[node].database.groups[index(pair)];
-        let mine = ownership.owner == id(node) && ownership.generation == pair.generation;
-        if let Some(leader) = self.shells[node].leader.filter(|_| mine && ownership.stage == Stage::Revoked) {
+        let is_own = ownership.owner == id(node) && ownership.generation == pair.generation;
+        if let Some(leader) = self.shells[node].leader.filter(|_| is_own && ownership.stage == Stage::Revoked) {
             self.say(node, leader, Message::Propose(Command::Release(index(pair), pair.generation)));
         }
     }
 
     fn tick(&mut self, node: usize) {
         let now = self.now(node);
-        let every = HEARTBEAT_US - self.dice.within(0, HEARTBEAT_US / 10);
-        self.push(self.now_us + every, node, self.shells[node].life, Event::Tick);
+        let interval = HEARTBEAT_US - self.dice.within(0, HEARTBEAT_US / 10);
+        self.push(self.now_us + interval, node, self.shells[node].life, Event::Tick);
         self.act(node);
         let shell = &mut self.shells[node];
         shell.looked = now;
@@ -197,11 +197,11 @@ impl World {
         }
     }
 
-    /// As a holder: what has to be closed, prolonged and opened.
+    /// Closes, extends and opens gates as the `LeaseHolder` requires.
     fn act(&mut self, node: usize) {
         let now = self.now(node);
         for pair in self.shells[node].holder.expire(now) {
-            if self.broken == Broken::ReleasedBeforeClosed {
+            if self.broken == Mutation::ReleasedBeforeClosed {
                 self.release(node, &pair);
             }
             if self.shells[node].closing.insert(pair.clone()) {
@@ -217,7 +217,7 @@ impl World {
             }
         }
         for (pair, mut deadline) in writes {
-            if self.broken == Broken::FromReceipt {
+            if self.broken == Mutation::FromReceipt {
                 deadline = now.plus(LEASE);
             }
             self.gate_generations[node][index(&pair)] = pair.generation;
@@ -226,10 +226,10 @@ impl World {
     }
 
     fn campaign(&mut self, node: usize) {
-        let patience = Duration::from_millis(self.dice.within(200, 500));
+        let timeout = Duration::from_millis(self.dice.within(200, 500));
         let now = self.now(node);
         let shell = &mut self.shells[node];
-        shell.quiet = (now, patience);
+        shell.quiet = (now, timeout);
         shell.leader = None;
         shell.disk.term += 1;
         shell.disk.voted = Some(node);
@@ -240,7 +240,7 @@ impl World {
         }
     }
 
-    /// A higher term has been heard of.
+    /// Becomes a follower if `term` is higher than the current term.
     fn follow(&mut self, node: usize, term: u64) {
         let shell = &mut self.shells[node];
         if term > shell.disk.term {
@@ -288,7 +288,7 @@ impl World {
             }
             Message::Request(request) => self.requested(node, request),
             Message::Grant(mut grant) => {
-                if self.broken == Broken::RenewedAfterRevocation {
+                if self.broken == Mutation::RenewedAfterRevocation {
                     grant.as_of = model::Revision(0);
                 }
                 let now = self.now(node);
@@ -318,12 +318,12 @@ impl World {
         let shell = &mut self.shells[node];
         let current = shell.disk.term;
         if term < current {
-            let both = self.broken == Broken::VoterAnswersBoth;
+            let both = self.broken == Mutation::VoterAnswersBoth;
             let message = Message::Appended { term, length: 0, mark, evidence: None };
             self.say(node, from, if both { message } else { Message::Replaced { term: current } });
             return;
         }
-        // The note comes before everything else.
+        // The message must be recorded before anything else is done with it.
         if shell.voter.hears(now, term).is_err() {
             return;
         }
@@ -365,7 +365,7 @@ impl World {
         self.grant(node);
     }
 
-    /// What is committed is applied, and told to whoever it concerns.
+    /// Applies the committed entries, and passes the result to the holder and the authority.
     fn apply(&mut self, node: usize) {
         let shell = &mut self.shells[node];
         let commit = shell.commit.min(shell.disk.log.len());
@@ -374,10 +374,10 @@ impl World {
         }
         shell.database.apply(&shell.disk.log[..commit]);
         let database = &shell.database;
-        let mine = |(_, ownership): &(usize, &lease::Ownership)| {
+        let is_own = |(_, ownership): &(usize, &lease::Ownership)| {
             ownership.owner == id(node) && ownership.stage == Stage::Held
         };
-        let owned = database.groups.iter().enumerate().filter(mine);
+        let owned = database.groups.iter().enumerate().filter(is_own);
         let owned = owned.map(|(group, ownership)| (name(group), ownership.generation)).collect();
         shell.holder.applied(database.revision, owned);
         self.authority_applies(node);
@@ -402,10 +402,10 @@ impl World {
     fn win(&mut self, node: usize) {
         let now = self.now(node);
         let shell = &mut self.shells[node];
-        let everybody: BTreeSet<_> = (0..NODES).map(id).collect();
+        let all_nodes: BTreeSet<_> = (0..NODES).map(id).collect();
         let electorate =
-            if self.broken == Broken::EvidenceOfOne { BTreeSet::from([id(node)]) } else { everybody };
-        let won = if self.broken == Broken::NewLeaderDoesNotWait { Moment::default() } else { now };
+            if self.broken == Mutation::EvidenceOfOne { BTreeSet::from([id(node)]) } else { all_nodes };
+        let won = if self.broken == Mutation::NewLeaderDoesNotWait { Moment::default() } else { now };
         let authority = Authority::new(won, id(node), shell.disk.term, vec![electorate], &mut shell.voter);
         shell.leads = Some(Leads { authority, matched: [0; NODES], marks: [0; NODES], heard: [now; NODES] });
         shell.leader = Some(node);
@@ -430,8 +430,8 @@ impl World {
 
     fn requested(&mut self, node: usize, request: LeaseRequest) {
         let mut now = self.now(node);
-        let mark = if self.broken == Broken::RoundBefore { 0 } else { self.clocks[node].ns(self.now_us) };
-        if self.broken == Broken::ArrivalDatedEarly {
+        let mark = if self.broken == Mutation::RoundBefore { 0 } else { self.clocks[node].ns(self.now_us) };
+        if self.broken == Mutation::ArrivalDatedEarly {
             now = self.shells[node].looked;
         }
         if let Some(leads) = &mut self.shells[node].leads {
@@ -446,7 +446,7 @@ impl World {
         let Some(leads) = &mut shell.leads else { return };
         let others = (0..NODES).filter(|other| *other != node).map(|other| leads.marks[other]).collect();
         let answered = descending(others)[NODES / 2 - 1];
-        let quorum = if self.broken == Broken::NoQuorum { u64::MAX } else { answered };
+        let quorum = if self.broken == Mutation::NoQuorum { u64::MAX } else { answered };
         for grant in leads.authority.grants(now, Mark(quorum), &mut shell.voter) {
             let to = usize::try_from(grant.request.node.0 - 1).unwrap();
             self.say(node, to, Message::Grant(grant));
@@ -463,21 +463,21 @@ impl World {
         }
     }
 
-    /// As a leader: who has been silent for too long loses what he had, and what is free is given away.
+    /// On the leader: revokes the groups of unresponsive nodes, and assigns free groups.
     fn lead(&mut self, node: usize) {
         let now = self.now(node);
-        let witnesses: Vec<_> = (0..NODES).filter(|other| *other != node).map(id).collect();
-        let witnesses = if self.broken == Broken::Nothing { &witnesses } else { &[][..] };
+        let peers: Vec<_> = (0..NODES).filter(|other| *other != node).map(id).collect();
+        let peers = if self.broken == Mutation::None { &peers } else { &[][..] };
         for group in 0..GROUPS {
             let shell = &self.shells[node];
             let Some(leads) = &shell.leads else { return };
             let ownership = shell.database.groups[group];
             let owner = usize::try_from(ownership.owner.0 - 1).unwrap();
-            // Far too early, so that much happens.
+            // The timeout is deliberately far too short, to cause many takeovers.
             let up = |other: usize| other == node || now.since(leads.heard[other]) < SUSPICION;
             match (
                 ownership.stage,
-                leads.authority.takeover(now, &name(group), self.wait, &shell.clocks, witnesses),
+                leads.authority.takeover(now, &name(group), self.wait, &shell.clocks, peers),
             ) {
                 (Stage::Held, _) => {
                     let moved = self.now_us < HEALED_US && self.dice.percent(1);
@@ -488,14 +488,14 @@ impl World {
                 (_, Takeover::Now) => {
                     let ready: Vec<usize> = (0..NODES).filter(|other| up(*other)).collect();
                     let to = ready[usize::try_from(self.dice.within(0, ready.len() as u64)).unwrap()];
-                    if self.broken == Broken::StartBeforeCommit {
+                    if self.broken == Mutation::StartBeforeCommit {
                         self.say(node, to, Message::Start(group));
                     }
                     self.propose(node, Command::Own(group, ownership.generation, to));
                 }
                 (_, Takeover::At(at)) => {
                     let at_us = self.clocks[node].when(at);
-                    // Nearer is what the next heartbeat is waited for, which looks again itself.
+                    // A shorter delay is a wait for clock confirmation, which the next heartbeat evaluates again.
                     if at_us > self.now_us + HEARTBEAT_US / 8 && at_us < self.now_us + HEARTBEAT_US {
                         self.push(at_us + 1, node, self.shells[node].life, Event::Look);
                     }

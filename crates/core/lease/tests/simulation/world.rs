@@ -1,4 +1,4 @@
-//! Everything that can happen, in the order of true time.
+//! The event queue, ordered by real time, with the simulated network and fault injection.
 
 use crate::simulation::clock::{Clock, Dice};
 use crate::simulation::raft::Command;
@@ -15,20 +15,20 @@ use std::time::Duration;
 pub(crate) const NODES: usize = 3;
 pub(crate) const GROUPS: usize = 3;
 
-/// How far clocks drift here, in millionths. Far more than any real one, so that it shows.
+/// The clock drift in parts per million. Far higher than that of real clocks, to make its effect visible.
 pub(crate) const DRIFT_PPM: u64 = 50_000;
 pub(crate) const HEARTBEAT_US: u64 = 100_000;
 
-/// Nothing is broken any more from then on; a while later everything has to run.
+/// No faults are injected after this time. All groups must be running by `END_US`.
 pub(crate) const HEALED_US: u64 = 12_000_000;
-/// A wait that other clocks have to confirm may last some seconds longer where a clock had jumped just before it began,
-/// and clocks drift as far apart as here.
+/// Leaves time for clock confirmation, which can add several seconds to a wait if a clock jumped just before the wait
+/// started and clocks drift as much as they do here.
 const END_US: u64 = 24_000_000;
 
-/// What is done wrong.
+/// A mutation: a broken rule or an omitted term. The variants without a comment are described in `model::world`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Broken {
-    Nothing,
+pub(crate) enum Mutation {
+    None,
     NoDrift,
     NoInFlight,
     NoPause,
@@ -43,18 +43,18 @@ pub(crate) enum Broken {
     RestartedVoterForgets,
     VoterAnswersBoth,
     RelativeGate,
-    /// A restarted daemon numbers its requests as if it were still the same life.
-    SameLife,
-    /// A restarted daemon prolongs what it finds by itself.
-    AdoptedForGood,
-    /// A node releases before it has closed.
+    /// A restarted daemon reuses its previous incarnation in requests.
+    SameIncarnation,
+    /// A restarted daemon extends adopted gates without a grant.
+    ExtendsAdoptedGate,
+    /// A node releases an ownership before it has closed the gate.
     ReleasedBeforeClosed,
-    /// What is written into a gate may overtake its being closed.
+    /// A write to a gate may be reordered after the closing of that gate.
     WritesOutOfOrder,
-    /// Leases count on a clock that stands still while the machine is suspended.
+    /// Leases use a clock that stops while the machine is suspended.
     MonotonicClock,
-    /// A leader relies on its own clock alone.
-    NoWitness,
+    /// The leader does not confirm its waits with the clocks of peers.
+    NoPeerClock,
 }
 
 #[derive(Debug, Clone)]
@@ -81,7 +81,7 @@ pub(crate) enum Message {
     Replaced {
         term: u64,
     },
-    /// With the sender's life and clock.
+    /// A heartbeat with the sender's incarnation and clock.
     Beat {
         life: u64,
         clock: Moment,
@@ -89,7 +89,7 @@ pub(crate) enum Message {
     Request(LeaseRequest),
     Grant(LeaseGrant),
     Propose(Command),
-    /// Only where something is broken: start, before anything is committed.
+    /// Starts a group before its ownership is committed. Sent only by the `StartBeforeCommit` mutation.
     Start(usize),
 }
 
@@ -104,37 +104,37 @@ pub(crate) enum Event {
 }
 
 pub(crate) struct World {
-    pub(crate) broken: Broken,
+    pub(crate) broken: Mutation,
     pub(crate) dice: Dice,
     pub(crate) now_us: u64,
     pub(crate) clocks: Vec<Clock>,
     pub(crate) referee: Referee,
     pub(crate) shells: Vec<Shell>,
-    /// The generation that each gate was last opened for: it is in the gate's map.
+    /// The generation for which each gate was last opened, as stored in the gate's map.
     pub(crate) gate_generations: [[model::Generation; GROUPS]; NODES],
-    /// By true time, then by number.
+    /// Pending events, ordered by real time and then by sequence number.
     events: BTreeMap<(u64, u64), (usize, u64, Event)>,
     last_event: u64,
     frozen_until_us: [u64; NODES],
-    /// Who hears nothing from whom.
+    /// `cut[from][to]` is set if messages in that direction are dropped.
     cut: [[bool; NODES]; NODES],
     paused_us: u64,
     guests: bool,
-    /// Whose clock source it is that may fail.
+    /// The only node whose clock can jump.
     fails: usize,
     pub(crate) wait: Wait,
     pub(crate) settings: Settings,
 }
 
-/// What a run showed.
+/// The result of a run.
 pub(crate) struct Outcome {
     pub(crate) violations: Vec<String>,
     pub(crate) moves: usize,
     pub(crate) all_run: bool,
 }
 
-/// Runs a seed.
-pub(crate) fn run(seed: u64, broken: Broken) -> Outcome {
+/// Runs the simulation for one seed.
+pub(crate) fn run(seed: u64, broken: Mutation) -> Outcome {
     let mut world = World::new(seed, broken);
     while let Some(((at_us, _), (node, life, event))) = world.events.pop_first() {
         if at_us > END_US || !world.referee.violations.is_empty() {
@@ -144,8 +144,8 @@ pub(crate) fn run(seed: u64, broken: Broken) -> Outcome {
         if matches!(event, Event::Fault) {
             world.fault();
         } else if world.frozen_until_us[node] > at_us {
-            let thaws = world.frozen_until_us[node];
-            world.push(thaws, node, life, event);
+            let resumes_at = world.frozen_until_us[node];
+            world.push(resumes_at, node, life, event);
         } else if life == world.shells[node].life || matches!(event, Event::Receive(..)) {
             world.happens(node, event);
         }
@@ -155,16 +155,16 @@ pub(crate) fn run(seed: u64, broken: Broken) -> Outcome {
 }
 
 impl World {
-    fn new(seed: u64, broken: Broken) -> Self {
+    fn new(seed: u64, broken: Mutation) -> Self {
         let mut dice = Dice(seed);
         let clocks: Vec<_> = (0..NODES)
             .map(|_| {
-                // As fast or as slow as may be, or right.
+                // Each clock is exact, or has the maximum drift in either direction.
                 let rate = 1_000 - DRIFT_PPM / 1_000 * dice.within(0, 3) + DRIFT_PPM / 1_000;
                 Clock::new(0, dice.within(1, 100) * 1_000_000_000, rate)
             })
             .collect();
-        // Every fourth world is one of guests.
+        // In every fourth run, the nodes are virtual machines.
         let guests = seed.is_multiple_of(4);
         let settings = settings(u32::try_from(DRIFT_PPM).unwrap(), guests);
         let mut world = Self {
@@ -199,20 +199,20 @@ impl World {
         self.events.insert((at_us, self.last_event), (node, life, event));
     }
 
-    /// Sends, if the network lets it. A message to oneself always arrives, soon.
+    /// Sends a message over the faulty network. A message from a node to itself always arrives promptly.
     pub(crate) fn send(&mut self, from: usize, to: usize, message: Message) {
-        let bad = self.now_us < HEALED_US;
-        if from != to && bad && (self.cut[from][to] || self.dice.percent(3)) {
+        let is_faulty = self.now_us < HEALED_US;
+        if from != to && is_faulty && (self.cut[from][to] || self.dice.percent(3)) {
             return;
         }
         let delay = match self.dice.within(0, 100) {
-            0..3 if bad && from != to => self.dice.within(1_000, 2_500_000),
+            0..3 if is_faulty && from != to => self.dice.within(1_000, 2_500_000),
             3..20 if from != to => self.dice.within(500, 40_000),
             _ => self.dice.within(20, 1_000),
         };
-        if from != to && bad && self.dice.percent(2) {
-            let again = self.dice.within(100, 1_000_000);
-            self.push(self.now_us + again, to, 0, Event::Receive(from, message.clone()));
+        if from != to && is_faulty && self.dice.percent(2) {
+            let duplicate_delay = self.dice.within(100, 1_000_000);
+            self.push(self.now_us + duplicate_delay, to, 0, Event::Receive(from, message.clone()));
         }
         self.push(self.now_us + delay, to, 0, Event::Receive(from, message));
     }
@@ -222,11 +222,11 @@ impl World {
             self.restart(node, machine);
             return;
         }
-        // A daemon that is down hears nothing.
+        // A daemon that is down receives nothing.
         if !self.shells[node].up {
             return;
         }
-        // It may be frozen between any clock that it reads and what it does with it.
+        // The daemon may stall between reading its clock and acting on the reading.
         if self.now_us < HEALED_US && self.dice.percent(1) && self.dice.percent(20) {
             let freeze = self.dice.within(1_000, 3_000_000);
             self.freeze(node, freeze);
@@ -243,8 +243,8 @@ impl World {
         self.push(next, 0, 0, Event::Fault);
         let node = usize::try_from(self.dice.within(0, NODES as u64)).unwrap();
         match self.dice.within(0, 11) {
-            // Who asks other clocks waits for longer now and then, which would hide what else is broken.
-            10 if matches!(self.broken, Broken::Nothing | Broken::NoWitness) => self.jump(),
+            // Clock confirmation sometimes lengthens a wait after a jump, which would mask the other mutations.
+            10 if matches!(self.broken, Mutation::None | Mutation::NoPeerClock) => self.jump(),
             0 | 1 => {
                 let freeze = self.dice.within(10_000, 3_500_000);
                 self.freeze(node, freeze);
@@ -283,10 +283,10 @@ impl World {
         self.push(back, node, self.shells[node].life, Event::Restart { machine });
     }
 
-    /// A machine is suspended, which its clock counts; or, once, paused by a hypervisor, which it does not.
+    /// Stops a node's clock: for a suspend under the `MonotonicClock` mutation, or once per run for a hypervisor pause.
     fn stop(&mut self, node: usize) {
         self.referee.settle(self.now_us, &self.clocks);
-        if self.broken == Broken::MonotonicClock {
+        if self.broken == Mutation::MonotonicClock {
             let suspended = self.dice.within(100_000, 2_500_000);
             self.freeze(node, suspended);
             self.clocks[node].stop(self.now_us, suspended);
@@ -297,8 +297,8 @@ impl World {
         }
     }
 
-    /// A clock source fails: it gains up to some seconds at once, in some worlds again and again. It is one node's
-    /// in each world: if all gained the same, no clock could tell.
+    /// Advances a faulty clock by up to 3 s at once, possibly several times per run. Only one node per run is affected,
+    /// because a jump of all clocks by the same amount is undetectable.
     fn jump(&mut self) {
         let node = self.fails;
         self.referee.settle(self.now_us, &self.clocks);
@@ -315,7 +315,7 @@ impl World {
     }
 }
 
-/// No guest is paused for longer.
+/// The maximum duration of a hypervisor pause.
 const PAUSE_US: u64 = 400_000;
 
 fn settings(drift_ppm: u32, guests: bool) -> Settings {
@@ -331,17 +331,17 @@ fn settings(drift_ppm: u32, guests: bool) -> Settings {
     .unwrap()
 }
 
-fn wait(broken: Broken, guests: bool) -> Wait {
-    let drift = if broken == Broken::NoDrift { 0 } else { u32::try_from(DRIFT_PPM).unwrap() };
-    let means = lease::Means { watchdog: None, guest: guests && broken != Broken::NoPause };
+fn wait(broken: Mutation, guests: bool) -> Wait {
+    let drift = if broken == Mutation::NoDrift { 0 } else { u32::try_from(DRIFT_PPM).unwrap() };
+    let capabilities = lease::Means { watchdog: None, guest: guests && broken != Mutation::NoPause };
     let need = Need { resource: "ip".parse().unwrap(), exclusive: Exclusive::Gate, guard: Guard::Gate };
-    match Bound::new(&settings(drift, guests), means, &[need]).wait() {
-        Wait::For(wait) if broken == Broken::NoInFlight => Wait::For(wait - Duration::from_micros(52_500)),
+    match Bound::new(&settings(drift, guests), capabilities, &[need]).wait() {
+        Wait::For(wait) if broken == Mutation::NoInFlight => Wait::For(wait - Duration::from_micros(52_500)),
         wait => wait,
     }
 }
 
-/// For the least of several.
+/// Sorts marks in descending order, to find the lowest mark of a majority.
 pub(crate) fn descending(mut marks: Vec<u64>) -> Vec<u64> {
     marks.sort_unstable_by_key(|mark| Reverse(*mark));
     marks
