@@ -1,44 +1,44 @@
-//! Heartbeats on the wire: a fixed body and its keyed hash.
+//! The wire format of heartbeats: a fixed-length body followed by an authentication tag.
 //!
-//! Anyone on the network can send a datagram, so nothing of it is believed before the hash
-//! (BLAKE3, keyed with the cluster's heartbeat key) has been compared in constant time. A replayed
-//! datagram is harmless: its sequence number is not new (see [`crate::peers`]).
+//! Any host on the network can send a datagram, so the body is not parsed until the tag (BLAKE3, keyed with the
+//! cluster's heartbeat key) has been verified in constant time. A replayed datagram is harmless, because its sequence
+//! number is not new (see [`crate::peers`]).
 
 use model::stored::{HEARTBEAT_BODY_LEN, Heartbeat, HeartbeatError};
 
-/// The key of a cluster's heartbeats.
+/// The key that authenticates the heartbeats of a cluster.
 pub type Key = [u8; 32];
 
 const TAG_LEN: usize = 32;
 
-/// Length of a sealed heartbeat in bytes. Anything of another length is not one.
+/// The length of a sealed heartbeat in bytes. Datagrams of any other length are rejected.
 pub const SEALED_LEN: usize = HEARTBEAT_BODY_LEN + TAG_LEN;
 
-/// The reasons for which a datagram is dropped.
+/// The reason why a datagram is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Dropped {
-    /// Not sealed with this cluster's key, or not a heartbeat at all.
-    #[error("not a heartbeat of this cluster")]
+    /// The datagram has the wrong length, or was not authenticated with this cluster's key.
+    #[error("the datagram is not a heartbeat of this cluster")]
     Foreign,
-    /// Sealed by a member, but not understood.
+    /// The datagram is authentic, but its body cannot be decoded.
     #[error(transparent)]
     Body(#[from] HeartbeatError),
 }
 
-/// Seals a heartbeat.
+/// Encodes a heartbeat and appends its authentication tag.
 #[must_use]
-pub fn seal(key: &Key, beat: &Heartbeat) -> [u8; SEALED_LEN] {
+pub fn seal(key: &Key, heartbeat: &Heartbeat) -> [u8; SEALED_LEN] {
     let mut out = [0; SEALED_LEN];
-    let body = beat.encode();
+    let body = heartbeat.encode();
     out[..HEARTBEAT_BODY_LEN].copy_from_slice(&body);
     out[HEARTBEAT_BODY_LEN..].copy_from_slice(blake3::keyed_hash(key, &body).as_bytes());
     out
 }
 
-/// Opens a datagram.
+/// Verifies and decodes a datagram.
 ///
 /// # Errors
-/// [`Dropped`]; the caller counts it and goes on.
+/// Fails if the datagram is not authentic or cannot be decoded. The caller counts the failure and continues.
 pub fn open(key: &Key, datagram: &[u8]) -> Result<Heartbeat, Dropped> {
     if datagram.len() != SEALED_LEN {
         return Err(Dropped::Foreign);

@@ -1,33 +1,34 @@
-//! Two nodes and fence devices, without another third vote: the node that has switched the other one off has that vote.
+//! Uses fence devices as the tiebreaker of a two-node cluster: the node that has powered off its peer gets the vote.
 //!
-//! The vote remembers nothing. Each of these rules is needed; the crate `sim` leaves them out one at a time, and notices.
+//! The vote has no persistent state. Each of these rules is necessary; the `sim` crate omits them one at a time and
+//! detects the resulting violation.
 //!
-//! * The other node counts as off only if its device has switched it off and then says so.
-//! * A node fences only if its database knows the present life of its daemon. After a start it may lack what the other node
-//!   has changed alone. So after a power cut both nodes wait for each other.
-//! * The vote ends when the other node is heard of, before anything is done that this node asks for.
+//! * The peer counts as off only after its fence device has powered it off and then reported it as off.
+//! * A node fences only if its database contains the current incarnation of its daemon. After a restart, it may lack
+//!   changes that the peer committed alone. After a power failure, both nodes therefore wait for each other.
+//! * The vote ends on any contact with the peer, before any request from the peer is processed.
 //!
-//! The leader fences first. The other node waits until the leader's devices have had their full timeouts, so that a network
-//! partition does not end both.
+//! The leader fences first. The follower waits until the full timeouts of the leader's fence devices have passed, so
+//! that a network partition does not power off both nodes.
 
 use crate::Moment;
 use crate::timers::Timers;
 use std::time::Duration;
 
-/// The waits of a node before it fences.
+/// The delays before a node fences its peer.
 #[derive(Debug, Clone, Copy)]
 pub struct Patience {
-    /// Of the leader, after it has lost the other node.
+    /// The leader's delay after it has lost the peer.
     pub leader: Duration,
-    /// Of a node that does not lead: longer than a device takes.
+    /// The delay of a node that is not the leader. Longer than the fence devices can take.
     pub follower: Duration,
-    /// Before the next attempt, after one that has failed.
+    /// The delay between a failed attempt and the next one.
     pub retry: Duration,
-    /// After a longer time between two looks this machine stood still, and the other node only seems to be lost.
+    /// A longer gap between two polls means that this machine stalled, and the peer may only appear to be lost.
     pub stall: Duration,
 }
 
-/// Added to the follower's wait: the two nodes do not notice a partition at the same moment.
+/// Added to the follower's delay, because the two nodes do not detect a partition at the same time.
 const FOLLOWER_MARGIN: Duration = Duration::from_secs(4);
 
 impl Default for Patience {
@@ -37,7 +38,7 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// The waits of a node whose own devices, used one after the other by the other node, take `timeout` at most.
+    /// Returns the delays for a node that its peer can fence within `timeout`, trying all its devices in sequence.
     #[must_use]
     pub fn for_devices(timeout: Duration) -> Self {
         let (leader, stall) = (Duration::from_secs(1), Duration::from_secs(1));
@@ -45,13 +46,14 @@ impl Patience {
         Self { leader, follower, retry: Duration::from_secs(10), stall }
     }
 
-    /// How long the groups of the surviving node are stopped after the other node is lost, without their own start time.
+    /// Returns how long the survivor's groups are stopped after the loss of the peer, excluding their start time.
     ///
-    /// The survivor has no majority, and so no lease, until its device has switched the other node off in `device_time`.
+    /// The survivor has no majority, and therefore no lease, until the fence device has powered off the peer, which
+    /// takes `device_time`.
     #[must_use]
     pub fn interruption(&self, timers: &Timers, survivor_leads: bool, device_time: Duration) -> Duration {
         let wait = if survivor_leads { self.leader } else { self.follower };
-        // An election or a change of voters, then a new lease.
+        // The time for an election or a change of voters, followed by a new lease.
         let recovery = timers.election_max * 2;
         timers
             .silence
@@ -61,43 +63,44 @@ impl Patience {
     }
 }
 
-/// What a node sees of the cluster.
+/// A node's current view of the cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct Seen {
-    /// When.
+    /// The current time.
     pub now: Moment,
-    /// Whether the other node is heard of.
+    /// Whether the peer is reachable.
     pub other_is_up: bool,
-    /// Whether nobody else votes, and no change of voters is under way.
+    /// Whether this node is the only voter, and no change of voters is in progress.
     pub votes_alone: bool,
-    /// Whether the fence devices are a voter now.
+    /// Whether the fence devices are currently a voter.
     pub is_voter: bool,
-    /// 0: this node leads. 1: it follows the other one, or has the lower number of two without a leader. 2: neither.
+    /// This node's position in the fencing order. 0: it is the leader. 1: it follows the peer, or there is no leader
+    /// and it has the lower node ID. 2: otherwise.
     pub turn: u32,
-    /// Whether the database of this node has the present life of its daemon.
+    /// Whether this node's database contains the current incarnation of its daemon.
     pub is_known: bool,
 }
 
-/// What a node has to do.
+/// The next action of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing.
+    /// Do nothing.
     Wait,
-    /// Switch the other node off, and report the result to [`FenceVote::finish`].
+    /// Power off the peer, and report the result to [`FenceVote::finish_attempt`].
     SwitchOff(Attempt),
-    /// Free what the other node had, call [`FenceVote::end`], and switch it on again.
+    /// Release the peer's groups, call [`FenceVote::end`], and power the peer on again.
     SwitchOn,
 }
 
-/// An attempt to switch the other node off: how often that was heard of before.
+/// Identifies an attempt to power off the peer by the number of contacts with the peer before the attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attempt(u64);
 
-/// The vote, as one node has it.
+/// The state of the fence vote on one node.
 #[derive(Debug, Default)]
 pub struct FenceVote {
     patience: Patience,
-    /// What the voter remembers; there is something only while the other node is off.
+    /// The voter's record. Present only while the peer is known to be off.
     record: Option<Vec<u8>>,
     contacts: u64,
     due: Option<Moment>,
@@ -106,21 +109,21 @@ pub struct FenceVote {
 }
 
 impl FenceVote {
-    /// A vote with other waits.
+    /// Creates a vote with the given delays.
     #[must_use]
-    pub fn with_patience(patience: Patience) -> Self {
-        Self { patience, ..Self::default() }
+    pub fn with_patience(delays: Patience) -> Self {
+        Self { patience: delays, ..Self::default() }
     }
 
-    /// Replaces the waits. A wait that has begun keeps its length.
-    pub fn set_patience(&mut self, patience: Patience) {
-        self.patience = patience;
+    /// Replaces the delays. A delay that has already started is not affected.
+    pub fn set_patience(&mut self, delays: Patience) {
+        self.patience = delays;
     }
 
-    /// Takes an administrator's word that the other node is off, in place of a device's. Returns whether this node has the
-    /// vote now: the other rules hold for an administrator too. The result of an attempt in progress is ignored.
-    pub fn confirm_off(&mut self, seen: &Seen, record: Vec<u8>) -> bool {
-        if seen.other_is_up || !seen.is_voter || !seen.is_known {
+    /// Accepts an administrator's confirmation that the peer is off, in place of a fence device's. The other rules
+    /// still apply. Returns whether this node now has the vote. The result of an attempt in progress is ignored.
+    pub fn confirm_off(&mut self, view: &Seen, record: Vec<u8>) -> bool {
+        if view.other_is_up || !view.is_voter || !view.is_known {
             return false;
         }
         if self.record.is_none() {
@@ -130,63 +133,63 @@ impl FenceVote {
         true
     }
 
-    /// The voter's record. Without one it does not answer.
+    /// Returns the voter's record. Without a record, the voter does not respond.
     #[must_use]
     pub fn record(&self) -> Option<&[u8]> {
         self.record.as_deref()
     }
 
-    /// Replaces the record. Returns whether there was one.
+    /// Replaces the record if there is one, and returns whether there was.
     pub fn replace(&mut self, record: Vec<u8>) -> bool {
-        let there = self.record.is_some();
-        if there {
+        let exists = self.record.is_some();
+        if exists {
             self.record = Some(record);
         }
-        there
+        exists
     }
 
-    /// Whether the vote is needed, and nobody has it yet.
+    /// Returns whether the vote is needed and this node has not obtained it yet.
     #[must_use]
     pub fn is_missing(&self) -> bool {
         self.is_missing
     }
 
-    /// Ends the vote: the other node was heard of, or is about to be switched on.
+    /// Ends the vote, because the peer has made contact or is about to be powered on.
     pub fn end(&mut self) {
         self.contacts += 1;
         (self.record, self.due, self.is_missing) = (None, None, false);
     }
 
-    /// What to do now.
-    pub fn step(&mut self, seen: &Seen) -> Step {
-        let last = self.looked.replace(seen.now).unwrap_or(seen.now);
-        if seen.other_is_up {
+    /// Advances the state machine, and returns the next action.
+    pub fn step(&mut self, view: &Seen) -> Step {
+        let last = self.looked.replace(view.now).unwrap_or(view.now);
+        if view.other_is_up {
             self.end();
             return Step::Wait;
         }
         if self.record.is_some() {
-            let is_done = seen.votes_alone && seen.turn == 0;
+            let is_done = view.votes_alone && view.turn == 0;
             return if is_done { Step::SwitchOn } else { Step::Wait };
         }
-        self.is_missing = !seen.votes_alone;
-        let stood_still = seen.now.since(last) > self.patience.stall;
-        if seen.votes_alone || !seen.is_voter || !seen.is_known || stood_still {
+        self.is_missing = !view.votes_alone;
+        let has_stalled = view.now.since(last) > self.patience.stall;
+        if view.votes_alone || !view.is_voter || !view.is_known || has_stalled {
             self.due = None;
             return Step::Wait;
         }
-        let wait = if seen.turn == 0 {
+        let wait = if view.turn == 0 {
             self.patience.leader
         } else {
-            self.patience.follower.saturating_mul(seen.turn)
+            self.patience.follower.saturating_mul(view.turn)
         };
-        if *self.due.get_or_insert(seen.now.plus(wait)) > seen.now {
+        if *self.due.get_or_insert(view.now.plus(wait)) > view.now {
             return Step::Wait;
         }
         Step::SwitchOff(Attempt(self.contacts))
     }
 
-    /// Notes the result of an attempt: the voter's first record, if the other node is certainly off. It counts only if that
-    /// was not heard of meanwhile.
+    /// Records the result of an attempt. `record` is the voter's initial record if the peer is confirmed off, or `None`
+    /// on failure. The result is ignored if the peer has made contact since the attempt started.
     pub fn finish(&mut self, now: Moment, attempt: Attempt, record: Option<Vec<u8>>) {
         self.looked = Some(now);
         if attempt != Attempt(self.contacts) {
@@ -211,24 +214,24 @@ mod tests {
         is_known: true,
     };
 
-    /// Looks every 200 ms from `from` to `until`, in milliseconds. Returns when the other node is to be switched off.
-    fn fences_at(vote: &mut FenceVote, seen: Seen, from: u64, until: u64) -> Option<(u64, Attempt)> {
+    /// Polls every 200 ms from `from` to `until`, in milliseconds. Returns the time of the first fence attempt.
+    fn fences_at(vote: &mut FenceVote, view: Seen, from: u64, until: u64) -> Option<(u64, Attempt)> {
         (from..until).step_by(200).find_map(|ms| {
-            match vote.step(&Seen { now: Moment::from_ms(ms), ..seen }) {
+            match vote.step(&Seen { now: Moment::from_ms(ms), ..view }) {
                 Step::SwitchOff(attempt) => Some((ms, attempt)),
                 _ => None,
             }
         })
     }
 
-    fn check(seen: Seen, expect: Option<u64>) {
+    fn check(view: Seen, expected: Option<u64>) {
         let found = fences_at(
             &mut FenceVote::with_patience(Patience::for_devices(Duration::from_secs(150))),
-            seen,
+            view,
             0,
             400_000,
         );
-        assert_eq!(found.map(|(ms, _)| ms), expect, "{seen:?}");
+        assert_eq!(found.map(|(ms, _)| ms), expected, "{view:?}");
     }
 
     #[test]
@@ -270,8 +273,8 @@ mod tests {
     fn an_administrator_can_stand_in_for_a_device_that_hangs() {
         let mut vote = FenceVote::default();
         let (_, attempt) = fences_at(&mut vote, LOST, 0, 2_000).unwrap();
-        for seen in [Seen { is_known: false, ..LOST }, Seen { other_is_up: true, ..LOST }] {
-            assert!(!vote.confirm_off(&seen, vec![1]) && vote.record().is_none());
+        for view in [Seen { is_known: false, ..LOST }, Seen { other_is_up: true, ..LOST }] {
+            assert!(!vote.confirm_off(&view, vec![1]) && vote.record().is_none());
         }
         assert!(vote.confirm_off(&LOST, vec![1]) && vote.replace(vec![2]));
         vote.finish(Moment::from_ms(5_000), attempt, None);
@@ -282,8 +285,8 @@ mod tests {
     #[test]
     fn the_survivor_is_interrupted_for_its_wait_and_the_time_of_the_device() {
         let timers = Timers::for_profile(model::desired::Profile::Default);
-        let patience = Patience::for_devices(Duration::from_secs(150));
-        let ms = |leads| patience.interruption(&timers, leads, Duration::from_secs(3)).as_millis();
+        let delays = Patience::for_devices(Duration::from_secs(150));
+        let ms = |leads| delays.interruption(&timers, leads, Duration::from_secs(3)).as_millis();
         assert_eq!((ms(true), ms(false)), (4_600, 158_600));
     }
 

@@ -1,25 +1,25 @@
 //! Decides whether a node may force a quorum while other nodes survive.
 //!
-//! The forced node becomes the only voter, and the other survivors follow it as they would follow any new leader. That is
-//! safe if it has the newest log, and if the others cannot elect a leader without it. The caller queries the survivors, and
-//! must not answer such a query itself from before its first query until its database is rewritten: of two concurrent
-//! commands at least one then fails. The test `forced_survivors` explores these rules.
+//! The forced node becomes the only voter, and the other survivors follow it like any new leader. This is safe if it
+//! has the newest log and the others cannot elect a leader without it. The caller queries the survivors. From before
+//! its first query until its database is rewritten, it must not respond to such queries itself, so that at least one
+//! of two concurrent commands fails. The test `forced_survivors` model-checks these rules.
 
 use model::NodeId;
 use std::collections::BTreeSet;
 
-/// The log of a surviving node.
+/// The log state of a surviving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Survivor {
-    /// The node.
+    /// The node ID.
     pub id: NodeId,
-    /// Term and index of its last entry.
+    /// The term and index of its last log entry.
     pub last_entry: Option<(u64, u64)>,
-    /// The voters that its log names last: two sets during a joint change.
+    /// The latest voter configuration in its log: two sets during a joint membership change.
     pub voters: Vec<BTreeSet<NodeId>>,
 }
 
-/// The reason for which a node must not force a quorum.
+/// The reason why a node must not force a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
     /// This survivor has the newest log, which would be overwritten.
@@ -28,10 +28,10 @@ pub enum Refusal {
     CouldBeElected(NodeId),
 }
 
-/// Checks that `own` may force a quorum. `witness` is a witness or vote place that may still give its vote.
+/// Checks that `own` may force a quorum. `witness` is a witness of any kind that could still vote.
 ///
 /// # Errors
-/// [`Refusal`].
+/// Fails if another survivor has a newer log, or could be elected without `own`.
 pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Result<(), Refusal> {
     let newest = others.iter().max_by_key(|other| other.last_entry);
     if let Some(newest) = newest.filter(|newest| newest.last_entry > own.last_entry) {

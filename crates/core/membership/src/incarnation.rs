@@ -1,15 +1,14 @@
-//! Incarnations: they tell a node that came back from a copy of it.
+//! Uses incarnations to distinguish a restarted node from a clone of it.
 //!
-//! A data directory can be copied: a virtual machine is cloned, a disk image restored. Two
-//! processes would then vote with one identity, or one process would vote with a memory that has
-//! lost what it promised. Each start of a daemon therefore draws an [`Incarnation`], writes it to
-//! its data directory, and claims its identity from its peers. A claim is
+//! A data directory can be duplicated, for example by cloning a virtual machine or restoring a disk image. Two
+//! processes would then vote under one identity, or one process would vote without remembering its earlier votes. So
+//! each start of a daemon generates a random [`Incarnation`], writes it to the data directory, and claims the node's
+//! identity from its peers. A claim is
 //!
-//! * **stale** if the cluster has accepted an incarnation that this data directory never had: it
-//!   is an older copy;
-//! * **contested** while another incarnation of the node was heard from just now. If the other one
-//!   is heard from again after the claim, the claim is refused: the later one loses. If the other
-//!   one stays silent, it was a restart;
+//! * **stale** if the cluster has accepted an incarnation that this data directory never had, which means that the
+//!   directory is an older copy;
+//! * **contested** if another incarnation of the node sent a message recently. If that incarnation sends another one
+//!   after the claim, the claim is rejected. If it stays silent, the daemon was restarted;
 //! * **accepted** otherwise.
 
 use crate::Moment;
@@ -17,19 +16,19 @@ use model::{Incarnation, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The decision about a claim.
+/// The decision on a claim to a node's identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Claim {
-    /// This is the node now.
+    /// The claimant is now the node's current incarnation.
     Accepted,
-    /// Ask again: whether the one that was first is still alive will be known by then.
+    /// It is not yet known whether the current incarnation is alive. The claimant must retry.
     Contested {
-        /// When to ask again, from now.
+        /// The delay before the next attempt.
         again_in: Duration,
     },
     /// Another process is alive with this identity.
     Duplicate {
-        /// The one that was first.
+        /// The incarnation that holds the identity.
         first: Incarnation,
     },
 }
@@ -38,11 +37,11 @@ pub enum Claim {
 struct Holder {
     incarnation: Incarnation,
     heard: Moment,
-    /// A claim by somebody else, and since when.
+    /// A competing incarnation, and the time of its first claim.
     contest: Option<(Incarnation, Moment)>,
 }
 
-/// Which incarnation of each node this node listens to.
+/// The accepted incarnation of each node.
 #[derive(Debug, Clone)]
 pub struct Incarnations {
     contest: Duration,
@@ -51,36 +50,36 @@ pub struct Incarnations {
 }
 
 impl Incarnations {
-    /// `contest` and `heartbeat` are [`crate::timers::Timers`]' own.
+    /// Creates an empty table. `contest` and `heartbeat` come from [`crate::timers::Timers`].
     #[must_use]
     pub fn new(contest: Duration, heartbeat: Duration) -> Self {
         Self { contest, heartbeat, holders: BTreeMap::new() }
     }
 
-    /// Judges by other timers from now on.
+    /// Replaces the timers.
     pub fn set_timers(&mut self, contest: Duration, heartbeat: Duration) {
         self.contest = contest;
         self.heartbeat = heartbeat;
     }
 
-    /// Something authentic was heard from `node`. True if it is from the incarnation that holds
-    /// the identity; the first one ever heard of becomes the holder.
+    /// Records an authenticated message from `node`. Returns whether it is from the accepted incarnation. The first
+    /// incarnation seen for a node is accepted.
     pub fn heard(&mut self, now: Moment, node: NodeId, incarnation: Incarnation) -> bool {
         let holder = self.holders.entry(node).or_insert(Holder { incarnation, heard: now, contest: None });
-        let holds = holder.incarnation == incarnation;
-        if holds {
+        let is_current = holder.incarnation == incarnation;
+        if is_current {
             holder.heard = now;
         }
-        holds
+        is_current
     }
 
-    /// The incarnation of `node` whose heartbeats are accepted.
+    /// Returns the incarnation of `node` whose heartbeats are accepted.
     #[must_use]
     pub fn current(&self, node: NodeId) -> Option<Incarnation> {
         self.holders.get(&node).map(|holder| holder.incarnation)
     }
 
-    /// A process claims to be `node`.
+    /// Evaluates the claim of the incarnation `claimant` to be `node`.
     pub fn claim(&mut self, now: Moment, node: NodeId, claimant: Incarnation) -> Claim {
         let fresh = Holder { incarnation: claimant, heard: now, contest: None };
         let Some(holder) = self.holders.get_mut(&node) else {
@@ -95,21 +94,21 @@ impl Incarnations {
             return Claim::Accepted;
         }
         let since = match holder.contest {
-            Some((who, since)) if who == claimant => since,
+            Some((contender, since)) if contender == claimant => since,
             _ => {
                 holder.contest = Some((claimant, now));
                 now
             }
         };
-        // A datagram that was under way when its sender died may still arrive after the claim, so
-        // only what is heard a whole heartbeat later proves that the first one lives.
+        // A datagram that was in flight when its sender died can still arrive after the claim. Only a message that
+        // arrives a full heartbeat interval later proves that the current incarnation is alive.
         if holder.heard >= since.plus(self.heartbeat) {
             return Claim::Duplicate { first: holder.incarnation };
         }
         Claim::Contested { again_in: self.heartbeat }
     }
 
-    /// Forgets a node that is no member any more.
+    /// Removes a node that is no longer a member.
     pub fn forget(&mut self, node: NodeId) {
         self.holders.remove(&node);
     }
@@ -136,13 +135,13 @@ mod tests {
         let mut table = table();
         assert!(table.heard(at(0), NODE, OLD));
         assert!(matches!(table.claim(at(50), NODE, NEW), Claim::Contested { .. }));
-        assert!(!table.heard(at(60), NODE, NEW), "not before it is accepted");
-        // A late datagram of the dead process is not a sign of life.
+        assert!(!table.heard(at(60), NODE, NEW), "the claim is not accepted yet");
+        // A delayed datagram from the dead process does not prove that it is alive.
         assert!(table.heard(at(70), NODE, OLD));
         assert!(matches!(table.claim(at(300), NODE, NEW), Claim::Contested { .. }));
         assert_eq!(table.claim(at(570), NODE, NEW), Claim::Accepted);
         assert!(table.heard(at(600), NODE, NEW));
-        assert!(!table.heard(at(610), NODE, OLD), "the old one is not listened to any more");
+        assert!(!table.heard(at(610), NODE, OLD), "the old incarnation is now ignored");
     }
 
     #[test]
@@ -154,13 +153,13 @@ mod tests {
             table.heard(at(ms), NODE, OLD);
         }
         assert_eq!(table.claim(at(1000), NODE, NEW), Claim::Duplicate { first: OLD });
-        assert!(table.heard(at(1001), NODE, OLD), "the first one is untouched");
+        assert!(table.heard(at(1001), NODE, OLD), "the first incarnation is unaffected");
     }
 
     #[test]
     fn whoever_is_heard_of_first_is_the_node() {
         let mut table = table();
         assert_eq!(table.claim(at(0), NODE, NEW), Claim::Accepted);
-        assert_eq!(table.claim(at(1), NODE, NEW), Claim::Accepted, "asking twice is no contest");
+        assert_eq!(table.claim(at(1), NODE, NEW), Claim::Accepted, "a repeated claim is not contested");
     }
 }

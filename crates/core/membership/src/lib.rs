@@ -1,19 +1,18 @@
-//! Membership: which nodes are there, which of them vote, and how long to wait. Pure decisions.
+//! Cluster membership as pure state machines: which nodes are reachable, which of them vote, and the timers.
 //!
-//! Time is a [`Moment`], a value that the shell reads from CLOCK_BOOTTIME and passes in; datagrams
-//! are byte slices; answers are values. Nothing here opens a socket, reads a clock or draws a
-//! random number, so the same code runs in the daemon, in tests and in a simulation.
+//! The caller reads time from CLOCK_BOOTTIME and passes it in as a [`Moment`]. Datagrams are byte slices, and results
+//! are values. This crate opens no sockets, reads no clocks and generates no random numbers, so the same code runs in
+//! the daemon, in tests and in simulations.
 //!
-//! * [`timers`]: every timer of a profile, derived from one figure, with the inequalities that
-//!   must hold between them.
-//! * [`datagram`]: heartbeats, sealed with the cluster's key.
-//! * [`peers`]: which node was heard from, on which network, how long ago.
-//! * [`incarnation`]: a node that came back is told from a copy of it.
-//! * [`voters`]: which members vote.
-//! * [`force`]: which of several surviving nodes may force a quorum.
-//! * [`fence_vote`]: the third vote of two nodes that have fence devices and no witness.
+//! * [`timers`]: the timers of each profile, derived from the heartbeat interval, and the inequalities between them.
+//! * [`datagram`]: the wire format of heartbeats, authenticated with the cluster's key.
+//! * [`peers`]: failure detection for each node and network.
+//! * [`incarnation`]: distinguishes a restarted node from a clone.
+//! * [`voters`]: selects the voters.
+//! * [`force`]: decides which of several surviving nodes may force a quorum.
+//! * [`fence_vote`]: the tiebreaker of a two-node cluster that has fence devices and no witness.
 //!
-//! What it deliberately does not do: leases, which are crate `lease`'s, and switching machines off.
+//! This crate does not manage leases (see `lease`) or operate fence devices.
 
 pub mod datagram;
 pub mod fence_vote;

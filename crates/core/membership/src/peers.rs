@@ -1,7 +1,7 @@
-//! The table of peers: when each node was last heard from, on each network.
+//! Failure detection: tracks the last heartbeat from each peer on each network.
 //!
-//! Every node sends heartbeats to every other on every network, so the loss of one network of two
-//! is seen as exactly that. Silence is judged on [`PeerTable::tick`], never by arrival order.
+//! Every node sends heartbeats to every other node on every network, so the loss of one network is distinguished from
+//! the loss of a node. Timeouts are evaluated only in [`PeerTable::tick`], so they do not depend on arrival order.
 
 use crate::Moment;
 use model::stored::Heartbeat;
@@ -9,28 +9,28 @@ use model::{NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Clocks that differ by more than this are reported. Nothing depends on wall clocks but what
-/// people read: event times and token expiries; ten seconds confuse neither.
+/// A larger wall-clock difference is reported. Wall clocks affect only event timestamps and token expiry, and a
+/// difference of 10 s is harmless for both.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(10);
 
-/// For how long clocks must differ, or agree, before that is said. A machine that was stalled reads
-/// old heartbeats all at once; they are through within this.
+/// How long clocks must differ, or agree again, before the change is reported. A machine that has stalled reads a
+/// backlog of old heartbeats, which takes less time than this.
 pub const CLOCK_PATIENCE: Duration = Duration::from_secs(2);
 
-/// A change that a tick or a heartbeat made.
+/// A change of a peer's state, caused by a tick or a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The node is heard from again, or for the first time.
+    /// The node is reachable again, or for the first time.
     NodeUp(NodeId),
-    /// The node has been silent on every network.
+    /// The node has timed out on every network.
     NodeDown(NodeId),
-    /// One network of a node is heard from again.
+    /// The node is reachable again on this network.
     NetworkUp(NodeId, u8),
-    /// One network of a node that is up on another has been silent.
+    /// The node has timed out on this network, but is reachable on another.
     NetworkDown(NodeId, u8),
     /// The node's wall clock differs by this many milliseconds (theirs minus ours).
     ClockDiffers(NodeId, i64),
-    /// It agrees again.
+    /// The node's wall clock is within the tolerance again.
     ClockAgrees(NodeId),
 }
 
@@ -46,11 +46,11 @@ struct Peer {
     sequence: Option<(model::Incarnation, u64)>,
     up: bool,
     clock_differs: bool,
-    /// Since when the clock has been seen otherwise than `clock_differs` says.
+    /// The time since which the observed clock has contradicted `clock_differs`.
     clock_doubted: Option<Moment>,
 }
 
-/// The table of the other nodes.
+/// The reachability of the other nodes.
 #[derive(Debug, Clone)]
 pub struct PeerTable {
     silence: Duration,
@@ -58,18 +58,18 @@ pub struct PeerTable {
 }
 
 impl PeerTable {
-    /// Nobody was heard from yet. `silence` is [`crate::timers::Timers::silence`].
+    /// Creates an empty table. `silence` is the failure detection timeout, [`crate::timers::Timers::silence`].
     #[must_use]
     pub fn new(silence: Duration) -> Self {
         Self { silence, peers: BTreeMap::new() }
     }
 
-    /// Judges by another silence from now on; who is up stays so until it has lasted.
+    /// Replaces the timeout. A node that is up stays up until the new timeout has elapsed.
     pub fn set_silence(&mut self, silence: Duration) {
         self.silence = silence;
     }
 
-    /// Sets who the other members are, each with its number of networks.
+    /// Sets the other members, each with its number of networks.
     pub fn set_members(&mut self, members: &BTreeMap<NodeId, usize>) {
         self.peers.retain(|id, _| members.contains_key(id));
         for (id, networks) in members {
@@ -78,12 +78,12 @@ impl PeerTable {
         }
     }
 
-    /// A heartbeat arrived; it is authentic, and of the incarnation that is the node.
+    /// Records a heartbeat. The caller must have verified that it is authentic and from the accepted incarnation.
     pub fn heard(&mut self, now: Moment, our_clock: Timestamp, beat: &Heartbeat) -> Vec<Change> {
         let mut changes = Vec::new();
         let Some(peer) = self.peers.get_mut(&beat.node) else { return changes };
-        // Networks carry the same numbers one after another, so an equal sequence is no replay:
-        // only an older one is. What is replayed at once proves no less than the original did.
+        // The same sequence number is sent on every network, so only a lower number indicates a replay. An immediate
+        // replay of the latest heartbeat is as good a sign of life as the original.
         match peer.sequence {
             Some((incarnation, last)) if incarnation == beat.incarnation && beat.sequence < last => {
                 return changes;
@@ -94,7 +94,7 @@ impl PeerTable {
         let known = link.heard.replace(now).is_some();
         if !link.up {
             link.up = true;
-            // Heard for the first time, a network is not back: it was never lost.
+            // The first heartbeat on a network is not a recovery, so it is not reported.
             if peer.up && known {
                 changes.push(Change::NetworkUp(beat.node, beat.network));
             }
@@ -103,16 +103,16 @@ impl PeerTable {
             peer.up = true;
             changes.push(Change::NodeUp(beat.node));
         }
-        let off_ms = i64::try_from(beat.clock.unix_ms()).unwrap_or(i64::MAX)
+        let offset_ms = i64::try_from(beat.clock.unix_ms()).unwrap_or(i64::MAX)
             - i64::try_from(our_clock.unix_ms()).unwrap_or(i64::MAX);
-        let differs = off_ms.unsigned_abs() > CLOCK_TOLERANCE.as_millis() as u64;
+        let differs = offset_ms.unsigned_abs() > CLOCK_TOLERANCE.as_millis() as u64;
         if differs == peer.clock_differs {
             peer.clock_doubted = None;
         } else if now.since(*peer.clock_doubted.get_or_insert(now)) >= CLOCK_PATIENCE {
             peer.clock_doubted = None;
             peer.clock_differs = differs;
             changes.push(if differs {
-                Change::ClockDiffers(beat.node, off_ms)
+                Change::ClockDiffers(beat.node, offset_ms)
             } else {
                 Change::ClockAgrees(beat.node)
             });
@@ -120,13 +120,13 @@ impl PeerTable {
         changes
     }
 
-    /// Time has passed.
+    /// Evaluates the timeouts, and returns the resulting changes.
     pub fn tick(&mut self, now: Moment) -> Vec<Change> {
         let mut changes = Vec::new();
         for (id, peer) in &mut self.peers {
             let mut lost = Vec::new();
             for (network, link) in peer.links.iter_mut().enumerate() {
-                let silent = link.heard.is_none_or(|heard| now.since(heard) >= self.silence);
+                let silent = link.heard.is_none_or(|last_seen| now.since(last_seen) >= self.silence);
                 if link.up && silent {
                     link.up = false;
                     lost.push(Change::NetworkDown(*id, u8::try_from(network).unwrap_or(u8::MAX)));
@@ -143,8 +143,8 @@ impl PeerTable {
         changes
     }
 
-    /// A loop that woke late has heard nothing while it slept: everybody gets their time again,
-    /// so that a stall of this machine is not mistaken for the death of the others.
+    /// Restarts the timeout of every link that is up. Call this after a local stall, during which no heartbeats were
+    /// read, so that the stall is not mistaken for a failure of the peers.
     pub fn forgive(&mut self, now: Moment) {
         for link in self.peers.values_mut().flat_map(|peer| &mut peer.links) {
             if link.up {
@@ -153,31 +153,31 @@ impl PeerTable {
         }
     }
 
-    /// Whether a node is heard from.
+    /// Returns whether a node is reachable.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.up)
     }
 
-    /// The nodes that are heard from.
+    /// Returns the reachable nodes.
     pub fn up(&self) -> impl Iterator<Item = NodeId> {
         self.peers.iter().filter(|(_, peer)| peer.up).map(|(node, _)| *node)
     }
 
-    /// Whether one network of a node is heard from.
+    /// Returns whether a node is reachable on the given network.
     #[must_use]
     pub fn is_network_up(&self, node: NodeId, network: usize) -> bool {
         self.peers.get(&node).and_then(|peer| peer.links.get(network)).is_some_and(|link| link.up)
     }
 
-    /// How long ago a node was last heard from.
+    /// Returns the time since the last heartbeat from a node.
     #[must_use]
     pub fn last_seen(&self, now: Moment, node: NodeId) -> Option<Duration> {
-        let heard = self.peers.get(&node)?.links.iter().filter_map(|link| link.heard).max()?;
-        Some(now.since(heard))
+        let latest = self.peers.get(&node)?.links.iter().filter_map(|link| link.heard).max()?;
+        Some(now.since(latest))
     }
 
-    /// Whether a node's wall clock is known to differ from ours.
+    /// Returns whether a node's wall clock is known to differ from the local one.
     #[must_use]
     pub fn clock_differs(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.clock_differs)
@@ -217,13 +217,13 @@ mod tests {
     fn the_loss_of_one_network_of_two_is_not_the_loss_of_the_node() {
         let mut table = table();
         assert_eq!(hear(&mut table, 0, beat(0, 1)), [Change::NodeUp(N2)]);
-        assert_eq!(hear(&mut table, 0, beat(1, 1)), [], "it was never lost");
+        assert_eq!(hear(&mut table, 0, beat(1, 1)), [], "the network was never down");
         hear(&mut table, 1000, beat(0, 2));
         assert_eq!(table.tick(Moment::from_ms(1500)), [Change::NetworkDown(N2, 1)]);
         assert!(table.is_up(N2) && table.is_network_up(N2, 0) && !table.is_network_up(N2, 1));
         assert_eq!(hear(&mut table, 1600, beat(1, 3)), [Change::NetworkUp(N2, 1)]);
         assert_eq!(table.tick(Moment::from_ms(3000)), [Change::NodeDown(N2)]);
-        assert_eq!(table.tick(Moment::from_ms(9600)), [], "said once");
+        assert_eq!(table.tick(Moment::from_ms(9600)), [], "the change is reported only once");
         assert_eq!(table.last_seen(Moment::from_ms(9600), N2), Some(Duration::from_secs(8)));
     }
 
@@ -238,8 +238,8 @@ mod tests {
     #[test]
     fn strangers_and_unknown_networks_are_ignored() {
         let mut table = table();
-        let stranger = Heartbeat { node: NodeId(9), ..beat(0, 1) };
-        assert_eq!(hear(&mut table, 0, stranger), []);
+        let non_member = Heartbeat { node: NodeId(9), ..beat(0, 1) };
+        assert_eq!(hear(&mut table, 0, non_member), []);
         assert_eq!(hear(&mut table, 0, beat(7, 1)), []);
         assert!(!table.is_up(N2));
     }

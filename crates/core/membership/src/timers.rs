@@ -1,54 +1,57 @@
-//! Every timer of a profile, derived from one figure: the heartbeat interval.
+//! The timers of each profile, all derived from the heartbeat interval.
 //!
-//! Two programs with hand-set timers can contradict each other and then lose members at random
-//! (Corosync accepts a token time-out whose link timers are longer: 12 to 13 false losses in 30 s,
-//! measured). Here nobody sets a timer by hand, and [`Timers::check`] states what must hold, so a
-//! wrong derivation fails with the inequality that it breaks.
+//! Independently configured timers can be inconsistent and cause spurious node failures. (Corosync accepts a token
+//! timeout that is shorter than its link timers; 12 to 13 false losses in 30 s were measured.) Here no timer is set
+//! individually, and [`Timers::check`] verifies the required inequalities, so an incorrect derivation fails with the
+//! inequality that it violates.
 
+use model::HumanDuration;
 use model::desired::Profile;
 use std::time::Duration;
 
-/// The timers that a daemon runs with.
+/// The timers of a daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
-    /// Between two heartbeats, of membership and of consensus.
+    /// The heartbeat interval, for both membership and consensus.
     pub heartbeat: Duration,
-    /// The shortest time without a leader's heartbeat after which a voter calls an election.
+    /// The minimum election timeout: the time without a leader's heartbeat after which a voter starts an election.
     pub election_min: Duration,
-    /// The longest. The distance to the shortest is what keeps two voters from calling at once.
+    /// The maximum election timeout. The range above the minimum keeps voters from starting elections simultaneously.
     pub election_max: Duration,
-    /// Silence after which a node counts as down, or one of its networks as lost.
+    /// The failure detection timeout, after which a silent node or network is considered down.
     pub silence: Duration,
-    /// How long a lease lasts. The same as `silence`: when a node is seen to be down, what it held is about
-    /// to be free, so neither waits long for the other.
+    /// The lease duration. Equal to `silence`, so that a node's lease expires at about the time at which the node is
+    /// detected as down, and neither delays the takeover much.
     pub lease: Duration,
-    /// How long what a node has sent may be under way and still have an effect. Queues of switches and
-    /// network cards hold back what they have for some milliseconds; this is several times that.
+    /// The maximum time after sending for which a node's packets can still have an effect. Switches and network cards
+    /// queue packets for a few milliseconds; this is several times as long.
     pub in_flight: Duration,
-    /// A second process that claims a live node's identity is refused if the first is heard from
-    /// within this time after the claim; otherwise it has replaced the first.
+    /// The time for which the current incarnation of a node must be silent before another one may replace it. If the
+    /// current incarnation keeps sending after the claim, the claim is rejected.
     pub contest: Duration,
-    /// A write that finds no leader waits this long for one, if a majority is there.
+    /// How long a write waits for a leader to be elected, provided that a majority is reachable.
     pub leader_wait: Duration,
 }
 
-/// Between two heartbeats of the profile `fast`.
+/// Returns the heartbeat interval of the `fast` profile.
 #[cfg(not(feature = "adjustable-timers"))]
 const fn fast_heartbeat_ms() -> u64 {
     20
 }
 
-/// The same, as the benchmark `timers` sets it.
+/// Returns the heartbeat interval of the `fast` profile, as overridden by the `timers` benchmark.
 #[cfg(feature = "adjustable-timers")]
-#[expect(clippy::disallowed_methods, reason = "no installed program is built so")]
+#[expect(clippy::disallowed_methods, reason = "release builds do not enable this feature")]
 fn fast_heartbeat_ms() -> u64 {
     std::env::var("STEADFAST_FAST_HEARTBEAT_MS").ok().and_then(|ms| ms.parse().ok()).unwrap_or(20)
 }
 
-/// Two timers contradict each other.
+/// Two timers are inconsistent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "timers contradict each other: {left_name} ({left:?}) must be at least {times} × {right_name} ({right:?})"
+    "{left_name} ({}) must be at least {times} × {right_name} ({})",
+    HumanDuration(*.left),
+    HumanDuration(*.right)
 )]
 pub struct Contradiction {
     left_name: &'static str,
@@ -59,12 +62,11 @@ pub struct Contradiction {
 }
 
 impl Timers {
-    /// The timers of a profile.
+    /// Returns the timers of a profile.
     ///
-    /// `default` must survive a stall of a whole machine of a second without calling a node down
-    /// (silence is 14 heartbeats). Nobody is elected either (`store`, `stall.rs`), and if somebody were, a
-    /// new leader moves nothing.
-    /// `fast` calls a node down after 300 ms. `patient` gives a paused guest 10 s.
+    /// `default` must tolerate a one-second stall of a whole machine without marking the node down (`silence` is 14
+    /// heartbeats). Such a stall causes no election either (see `stall.rs` in `store`), and a change of leader would
+    /// move no groups. `fast` marks a node down after 300 ms. `patient` tolerates a guest that is paused for 10 s.
     #[must_use]
     pub fn for_profile(profile: Profile) -> Self {
         let (heartbeat_ms, election_max_beats, silence_beats) = match profile {
@@ -86,21 +88,21 @@ impl Timers {
         }
     }
 
-    /// Whether the timers agree with each other.
+    /// Checks that the timers are consistent.
     ///
     /// # Errors
-    /// The first inequality that does not hold.
+    /// Returns the first inequality that does not hold.
     pub fn check(&self) -> Result<(), Contradiction> {
         let rules = [
-            // One lost heartbeat must not call an election.
+            // A single lost heartbeat must not trigger an election.
             ("election_min", self.election_min, 2, "heartbeat", self.heartbeat),
-            // Raft's safety margin against two voters that call at the same time.
+            // Raft needs a range of timeouts to avoid simultaneous elections.
             ("election_max", self.election_max, 1, "election_min", self.election_min),
-            // A new leader must be heard from before a node counts as down for its silence.
+            // A new leader must be established before a silent node is marked down.
             ("silence", self.silence, 2, "election_max", self.election_max),
-            // At least two heartbeats of a live first process fall into a contest.
+            // A live incarnation must send at least two heartbeats during a contested claim.
             ("contest", self.contest, 3, "heartbeat", self.heartbeat),
-            // A write must be able to outlive an election that fails once.
+            // A write must outlast one failed election.
             ("leader_wait", self.leader_wait, 3, "election_max", self.election_max),
         ];
         for (left_name, left, times, right_name, right) in rules {
@@ -131,7 +133,7 @@ mod tests {
             (default.heartbeat, default.election_min, default.election_max),
             (ms(100), ms(200), ms(300))
         );
-        assert!(default.silence > ms(1000), "a second's stall takes nobody down");
+        assert!(default.silence > ms(1000), "a one-second stall must not mark a node down");
         let fast = Timers::for_profile(Profile::Fast);
         assert_eq!((fast.heartbeat, fast.election_min, fast.election_max), (ms(20), ms(60), ms(120)));
         assert_eq!((fast.silence, fast.lease, fast.in_flight), (ms(300), ms(300), ms(50)));
@@ -143,6 +145,6 @@ mod tests {
         let mut timers = Timers::for_profile(Profile::Default);
         timers.silence = Duration::from_millis(500);
         let text = timers.check().unwrap_err().to_string();
-        assert!(text.contains("silence (500ms) must be at least 2 × election_max (300ms)"), "{text}");
+        assert!(text.contains("silence (500 ms) must be at least 2 × election_max (300 ms)"), "{text}");
     }
 }

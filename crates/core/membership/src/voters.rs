@@ -1,53 +1,54 @@
-//! Chooses the members that vote.
+//! Selects the members that vote.
 //!
-//! Three nodes or more: up to [`MOST_VOTERS`] members vote; all others are learners. A voter keeps its vote while it is
-//! down, because it may return with the latest changes. Seats go to members that are up and have caught up, and are spread
-//! evenly over the failure domains. The witness votes whenever the number of voting nodes is even, so that either half
-//! has a majority with it. If there are more nodes than seats, one seat is reserved for it.
+//! **Three or more nodes.** Up to [`VOTERS_MAX`] members vote, and the rest are learners. A voter keeps its vote while
+//! it is down, because it may return with the latest changes. Free seats go to members that are up and have caught up,
+//! and are spread evenly over the failure domains. The witness votes whenever the number of voting nodes is even, so
+//! that either half forms a majority with it. If there are more nodes than seats, one seat is reserved for the witness.
 //!
-//! Two nodes and a witness: all three vote while the nodes hear each other. When one node is lost, the leader votes
-//! alone, so that nothing more than itself is needed from then on. The lost node can elect nobody: the witness has the
-//! change of voters in its log, and votes only for who has it too.
+//! **Two nodes and a witness.** All three vote while the nodes can reach each other. When one node is lost, the leader
+//! becomes the only voter, so that it no longer depends on any other member. The lost node cannot win an election: the
+//! witness has the change of voters in its log, and votes only for a candidate that also has it.
 //!
-//! Two nodes and nothing else: the leader votes alone. Two voters would stop with the loss of either, one only with its own.
+//! **Two nodes without a tiebreaker.** The leader is the only voter. With two voters, the loss of either node would
+//! stop the cluster; with one, only the loss of the voter does.
 
 use model::{FailureDomain, NodeId};
 use std::collections::BTreeSet;
 
-/// Seven votes survive three failures. Each further voter makes every write wait for one more
-/// disk and adds little: nine would survive four.
+/// The maximum number of voters. Seven voters tolerate three failures. More voters make every write wait for more
+/// disks and gain little: nine would tolerate four.
 pub const MOST_VOTERS: usize = 7;
 
-/// A member, as far as voting is concerned.
+/// The properties of a member that affect the selection of voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// The node ID.
     pub id: NodeId,
-    /// What it fails together with; a member without one is a domain of its own.
+    /// The failure domain. A member without one is treated as its own domain.
     pub domain: Option<FailureDomain>,
-    /// Whether it votes now.
+    /// Whether the member is currently a voter.
     pub votes: bool,
-    /// Whether it may be given a vote now: heard from, and its log has caught up.
+    /// Whether the member can become a voter: it is reachable, and its log has caught up.
     pub ready: bool,
-    /// Whether it is heard from, or this node itself.
+    /// Whether the member is reachable, or is this node.
     pub up: bool,
-    /// Whether it is a witness.
+    /// Whether the member is the tiebreaker rather than a node.
     pub witness: bool,
 }
 
-/// The kind of the member that is marked as [`Member::witness`].
+/// The kind of tiebreaker that the member marked as [`Member::witness`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tiebreaker {
-    /// A witness process, which has the log.
+    /// A witness process, which stores the log.
     Witness,
-    /// A directory, an object or a disk. Every heartbeat costs an access while its vote is needed, so lost nodes give up
-    /// their votes then.
+    /// A file share, cloud or disk witness. While its vote is needed, every heartbeat costs a storage access, so lost
+    /// nodes are removed from the voters in that case.
     Place,
-    /// It votes only in a cluster of two nodes: fence devices, and every kind before protocol 3.
+    /// A tiebreaker that votes only in a two-node cluster: fence devices, and every kind before protocol 3.
     PairOnly,
 }
 
-/// The members that should vote, as the leader sees them. `leader` is a node, and up.
+/// Returns the members that should vote, from the leader's point of view. `leader` must be a node that is up.
 #[must_use]
 pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTreeSet<NodeId> {
     let (witnesses, nodes): (Vec<&Member>, Vec<&Member>) = members.iter().partition(|member| member.witness);
@@ -62,7 +63,7 @@ pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTr
     }
 }
 
-/// The voters as protocol 1 has them, which knows no third vote and no hand-over: of two nodes both vote.
+/// Returns the voters under protocol 1, which has no tiebreaker and no vote handover. In a two-node cluster both vote.
 #[must_use]
 pub fn choose_for_first_protocol(members: &[Member]) -> BTreeSet<NodeId> {
     let nodes: Vec<&Member> = members.iter().collect();
@@ -71,7 +72,7 @@ pub fn choose_for_first_protocol(members: &[Member]) -> BTreeSet<NodeId> {
     seats.taken
 }
 
-/// The voters of a cluster that has one or two nodes and a witness.
+/// Returns the voters of a cluster with one or two nodes and a witness.
 fn with_witness(witness: &Member, nodes: &[&Member], leader: NodeId) -> BTreeSet<NodeId> {
     let alone = BTreeSet::from([leader]);
     let Some(other) = nodes.iter().find(|node| node.id != leader) else { return alone };
@@ -79,7 +80,7 @@ fn with_witness(witness: &Member, nodes: &[&Member], leader: NodeId) -> BTreeSet
         return alone;
     }
     let may_vote = |member: &Member| member.votes || member.ready;
-    // Without the witness, two voters would be lost with either of them, and one only with itself.
+    // Without the witness, two voters lose quorum if either fails, whereas a single voter depends only on itself.
     let both = may_vote(other) && (may_vote(witness) || other.votes);
     if !both {
         return alone;
@@ -88,7 +89,7 @@ fn with_witness(witness: &Member, nodes: &[&Member], leader: NodeId) -> BTreeSet
     all.collect()
 }
 
-/// The voters of a cluster that has three nodes or more. `witness` may be given a vote.
+/// Returns the voters of a cluster with three or more nodes. `witness` is set only if it is eligible to vote.
 fn choose_among_many(
     nodes: &[&Member],
     witness: Option<&Member>,
@@ -112,7 +113,7 @@ fn choose_among_many(
     seats.taken
 }
 
-/// The seats of nodes while they are being assigned.
+/// An assignment of voter seats to nodes in progress.
 struct Seats<'m> {
     nodes: &'m [&'m Member],
     taken: BTreeSet<NodeId>,
@@ -127,20 +128,20 @@ impl<'m> Seats<'m> {
         self.nodes.iter().copied().filter(|node| self.taken.contains(&node.id))
     }
 
-    /// The number of other voters in the failure domain of `node`.
+    /// Returns the number of other voters in the failure domain of `node`.
     fn voters_beside(&self, node: &Member) -> usize {
-        let is_beside =
+        let shares_domain =
             |voter: &&Member| voter.id != node.id && node.domain.is_some() && voter.domain == node.domain;
-        self.voters().filter(is_beside).count()
+        self.voters().filter(shares_domain).count()
     }
 
-    /// The learner that should get the next seat.
+    /// Returns the learner that should get the next seat.
     fn best_learner(&self) -> Option<&'m Member> {
         let learners = self.nodes.iter().copied().filter(|node| !self.taken.contains(&node.id));
         learners.filter(|node| node.ready && node.up).min_by_key(|node| (self.voters_beside(node), node.id))
     }
 
-    /// The voter that should give up its seat first: one of the domain with the most voters, preferably one that is down.
+    /// Returns the voter to demote first: one in the domain with the most voters, preferably one that is down.
     fn spare_voter(&self, leader: NodeId) -> Option<&'m Member> {
         let others = self.voters().filter(|node| node.id != leader);
         others.max_by_key(|node| (self.voters_beside(node), !node.up, node.id))
@@ -158,8 +159,8 @@ impl<'m> Seats<'m> {
         }
     }
 
-    /// Moves seats to domains that have at least two voters fewer. Domains are usually declared after the nodes have
-    /// joined and got their seats.
+    /// Moves seats to domains that have at least two voters fewer. Needed because domains are usually declared after
+    /// the nodes have joined and become voters.
     fn balance(&mut self, leader: NodeId) {
         while let Some((spare, learner)) = self.spare_voter(leader).zip(self.best_learner())
             && self.voters_beside(learner) < self.voters_beside(spare)
@@ -179,8 +180,8 @@ mod tests {
         Member { id: NodeId(id), domain, votes, ready, up: ready, witness: false }
     }
 
-    /// Two nodes and a witness, number 3; node 1 leads.
-    fn check_pair(other: (bool, bool, bool), witness: (bool, bool), expect: &[u64]) {
+    /// Asserts the voters of two nodes and a witness. Node 1 is the leader, and the witness has ID 3.
+    fn check_pair(other: (bool, bool, bool), witness: (bool, bool), expected: &[u64]) {
         let (other_votes, other_up, other_ready) = other;
         let (witness_votes, witness_ready) = witness;
         let members = [
@@ -190,7 +191,7 @@ mod tests {
         ];
         let chosen: Vec<u64> =
             choose(&members, NodeId(1), Tiebreaker::Witness).iter().map(|id| id.0).collect();
-        assert_eq!(chosen, expect, "{other:?} {witness:?}");
+        assert_eq!(chosen, expected, "{other:?} {witness:?}");
     }
 
     #[test]
@@ -222,10 +223,10 @@ mod tests {
         check(&[member(1, "", true, true), witness()], &[1]);
     }
 
-    fn check(members: &[Member], expect: &[u64]) {
+    fn check(members: &[Member], expected: &[u64]) {
         let chosen: Vec<u64> =
             choose(members, NodeId(1), Tiebreaker::Witness).iter().map(|id| id.0).collect();
-        assert_eq!(chosen, expect);
+        assert_eq!(chosen, expected);
     }
 
     #[test]

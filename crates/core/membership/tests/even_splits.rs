@@ -1,10 +1,10 @@
-//! The choice of voters in clusters of three nodes and more with a witness, while nodes fail and return.
+//! Tests the selection of voters in clusters with three or more nodes and a witness, while nodes fail and return.
 
 use membership::voters::{MOST_VOTERS, Member, Tiebreaker, choose};
 use model::{FailureDomain, NodeId};
 use std::collections::BTreeSet;
 
-/// The number of the witness. Nodes are numbered from 1, and node 1 leads.
+/// The ID of the witness. Nodes are numbered from 1, and node 1 is the leader.
 const WITNESS: u64 = 99;
 
 type Ids = BTreeSet<u64>;
@@ -19,7 +19,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// The nodes have joined in order, and the first seven vote.
+    /// Creates a cluster whose nodes have joined in order, so that the first seven vote.
     fn joined(domains: &'static str, tiebreaker: Tiebreaker) -> Self {
         let voters = (1..=domains.len().min(MOST_VOTERS) as u64).collect();
         Self { domains, tiebreaker, voters, down: Ids::new() }
@@ -38,7 +38,7 @@ impl Cluster {
         choose(&members.collect::<Vec<_>>(), NodeId(1), self.tiebreaker).iter().map(|id| id.0).collect()
     }
 
-    /// The voters after these members, and no others, are down.
+    /// Marks exactly these members as down, selects the voters, and returns them.
     fn settle(&mut self, down: &[u64]) -> Vec<u64> {
         self.down = down.iter().copied().collect();
         self.voters = self.chosen();
@@ -116,11 +116,11 @@ fn with_a_place_lost_nodes_give_up_their_votes_only_while_the_place_would_be_nee
     assert_eq!(cluster.settle(&[]), [1, 2, 3, 4, WITNESS]);
 }
 
-/// Visits every set of voters that a sequence of failures and returns leads to.
+/// Visits every set of voters that is reachable through a sequence of failures and recoveries.
 fn explore(mut cluster: Cluster) {
     let others: Vec<u64> = (2..=cluster.domains.len() as u64).chain([WITNESS]).collect();
-    let (mut seen, mut left) = (BTreeSet::from([cluster.voters.clone()]), vec![cluster.voters.clone()]);
-    while let Some(voters) = left.pop() {
+    let (mut seen, mut pending) = (BTreeSet::from([cluster.voters.clone()]), vec![cluster.voters.clone()]);
+    while let Some(voters) = pending.pop() {
         for mask in 0..1_u32 << others.len() {
             let down = others.iter().enumerate().filter(|(bit, _)| mask >> bit & 1 == 1);
             (cluster.voters, cluster.down) = (voters.clone(), down.map(|(_, id)| *id).collect());
@@ -131,7 +131,7 @@ fn explore(mut cluster: Cluster) {
             assert!(cluster.has_majority_without(&cluster.down), "from {voters:?}: {cluster:?}");
             assert!(cluster.voters.contains(&1) && cluster.voters.len() <= MOST_VOTERS, "{cluster:?}");
             assert!(cluster.voters.difference(&voters).all(|id| !cluster.down.contains(id)), "{cluster:?}");
-            // A place that has just got its vote may be needed at once, which takes a second change.
+            // A storage witness that has just become a voter may be needed immediately, which takes a second change.
             let settled = Cluster { voters: cluster.chosen(), ..cluster.clone() };
             assert!(
                 settled.voters == cluster.voters || cluster.tiebreaker == Tiebreaker::Place,
@@ -139,7 +139,7 @@ fn explore(mut cluster: Cluster) {
             );
             assert_eq!(settled.chosen(), settled.voters, "not stable, from {voters:?}: {cluster:?}");
             if seen.insert(cluster.voters.clone()) {
-                left.push(cluster.voters.clone());
+                pending.push(cluster.voters.clone());
             }
         }
     }

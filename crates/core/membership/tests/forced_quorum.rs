@@ -1,31 +1,31 @@
-//! A model of `steadfast quorum force`, beside two nodes and a witness: in every order of steps, no two nodes run groups.
+//! A model check of `steadfast quorum force` with two nodes and a witness: no interleaving lets both nodes run groups.
 //!
-//! Consensus is taken as given: a voter elects nobody whose voters are older than its own. What is modelled is what
-//! consensus does not know: a node that votes alone is lost, the other one is forced to go on without it, and the lost
-//! one boots again. Each rule is left out once, and a step order that breaks the promise has to be found.
+//! Consensus is assumed to be correct: a voter never elects a candidate whose voter configuration is older than its
+//! own. The model covers what consensus cannot: the only voter is lost, quorum is forced on the other node, and the
+//! lost node boots again. Each rule is omitted once, and the search must then find a split brain.
 
 use std::collections::BTreeSet;
 
-/// Changes of voters in a run.
+/// The maximum number of voter changes in a run.
 const CHANGES_MAX: u8 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
     /// A node that boots as the only voter waits until another member has confirmed it.
     Confirmation,
-    /// Forcing tells the witness, or demands that the lost node's data is wiped.
+    /// Forcing notifies the witness, or else requires the lost node's data to be wiped.
     Promise,
-    /// The witness remembers over a restart that it was told.
+    /// The witness persists that notification across restarts.
     Memory,
-    /// A forced node confirms nobody whom it has replaced.
+    /// A forced node never confirms a node that it has replaced.
     Eviction,
 }
 
-/// Who votes, as one member has it.
+/// The voter configuration known to one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Voters {
     change: u8,
-    /// The only voter; none: all three vote.
+    /// The only voter, or `None` if all three members vote.
     alone: Option<usize>,
 }
 
@@ -35,7 +35,7 @@ struct Node {
     runs: bool,
     confirmed: bool,
     wiped: bool,
-    /// How often it was forced: nodes that differ have replaced each other.
+    /// The number of times that quorum was forced here. Nodes with different counts have replaced each other.
     forced: u8,
     voters: Voters,
 }
@@ -48,7 +48,7 @@ struct State {
     witness: Voters,
 }
 
-/// The states that one step leads to.
+/// Collects the successors of a state.
 struct Steps {
     from: State,
     all: Vec<State>,
@@ -73,79 +73,79 @@ impl State {
         self.witness_up && !self.told
     }
 
-    /// Every state that one step leads to.
+    /// Returns all successor states.
     fn next(self, without: Option<Rule>) -> Vec<Self> {
         let keeps = |rule| without != Some(rule);
         let mut steps = Steps { from: self, all: Vec::new() };
-        steps.add(|it| {
-            it.witness_up = !it.witness_up;
-            it.told &= keeps(Rule::Memory);
+        steps.add(|state| {
+            state.witness_up = !state.witness_up;
+            state.told &= keeps(Rule::Memory);
         });
         for (i, j) in [(0, 1), (1, 0)] {
-            let (one, other) = (self.nodes[i], self.nodes[j]);
-            if one.wiped {
+            let (node, other) = (self.nodes[i], self.nodes[j]);
+            if node.wiped {
                 continue;
             }
-            if !one.up {
-                steps.add(|it| it.nodes[i].up = true);
+            if !node.up {
+                steps.add(|state| state.nodes[i].up = true);
                 continue;
             }
-            steps.add(|it| it.nodes[i] = Node { up: false, runs: false, confirmed: false, ..one });
-            let by_other = other.up && (other.forced == one.forced || !keeps(Rule::Eviction));
+            steps.add(|state| state.nodes[i] = Node { up: false, runs: false, confirmed: false, ..node });
+            let by_other = other.up && (other.forced == node.forced || !keeps(Rule::Eviction));
             if by_other || self.witness_answers() {
-                steps.add(|it| it.nodes[i].confirmed = true);
+                steps.add(|state| state.nodes[i].confirmed = true);
             }
-            if !one.runs {
+            if !node.runs {
                 self.start(&mut steps, i, keeps(Rule::Confirmation));
-                if !other.up && one.forced == 0 {
-                    steps.add(|it| it.force(i, keeps(Rule::Promise)));
+                if !other.up && node.forced == 0 {
+                    steps.add(|state| state.force(i, keeps(Rule::Promise)));
                 }
-            } else if one.voters.change < CHANGES_MAX {
+            } else if node.voters.change < CHANGES_MAX {
                 self.change_voters(&mut steps, i);
             }
         }
         steps.all
     }
 
-    /// A node begins to run groups: it votes alone, or another voter elects it, and the leases of the former leader end.
+    /// Lets a node start groups: it is the only voter, or another voter elects it and the old leader's leases expire.
     fn start(&self, steps: &mut Steps, i: usize, must_be_confirmed: bool) {
-        let (one, other) = (self.nodes[i], self.nodes[1 - i]);
-        if one.voters.alone == Some(i) {
-            // After it was forced it has no other member to ask.
-            if one.confirmed || one.forced > 0 || !must_be_confirmed {
-                steps.add(|it| it.nodes[i].runs = true);
+        let (node, other) = (self.nodes[i], self.nodes[1 - i]);
+        if node.voters.alone == Some(i) {
+            // A forced node has no other member that could confirm it.
+            if node.confirmed || node.forced > 0 || !must_be_confirmed {
+                steps.add(|state| state.nodes[i].runs = true);
             }
             return;
         }
-        let by_witness = self.witness_answers() && self.witness.change <= one.voters.change;
-        let by_other = other.up && other.forced == one.forced && other.voters.change <= one.voters.change;
-        if one.voters.alone.is_none() && (by_witness || by_other) {
-            steps.add(|it| {
-                it.nodes[i].runs = true;
-                // It needs a majority too, and has lost that.
-                it.nodes[1 - i].runs &= other.voters.alone.is_some();
+        let by_witness = self.witness_answers() && self.witness.change <= node.voters.change;
+        let by_other = other.up && other.forced == node.forced && other.voters.change <= node.voters.change;
+        if node.voters.alone.is_none() && (by_witness || by_other) {
+            steps.add(|state| {
+                state.nodes[i].runs = true;
+                // Unless the other node has a single-voter configuration, it has now lost its majority.
+                state.nodes[1 - i].runs &= other.voters.alone.is_some();
             });
         }
     }
 
     fn change_voters(&self, steps: &mut Steps, i: usize) {
-        let (one, other) = (self.nodes[i], self.nodes[1 - i]);
-        let change = one.voters.change + 1;
-        if !self.witness_answers() || one.forced > 0 {
+        let (node, other) = (self.nodes[i], self.nodes[1 - i]);
+        let change = node.voters.change + 1;
+        if !self.witness_answers() || node.forced > 0 {
             return;
         }
-        if one.voters.alone.is_none() {
+        if node.voters.alone.is_none() {
             let alone = Voters { change, alone: Some(i) };
-            steps.add(|it| (it.nodes[i].voters, it.witness) = (alone, alone));
+            steps.add(|state| (state.nodes[i].voters, state.witness) = (alone, alone));
         } else if other.up && !other.runs && !other.wiped && other.forced == 0 {
             let all = Voters { change, alone: None };
-            steps.add(|it| (it.nodes[i].voters, it.nodes[1 - i].voters, it.witness) = (all, all, all));
+            steps.add(|state| (state.nodes[i].voters, state.nodes[1 - i].voters, state.witness) = (all, all, all));
         }
     }
 
-    /// Somebody has made sure that the other node is down, and forces this one.
-    fn force(&mut self, i: usize, keeps_promise: bool) {
-        if keeps_promise {
+    /// Forces quorum on node `i` after an administrator has verified that the other node is down.
+    fn force(&mut self, i: usize, notifies: bool) {
+        if notifies {
             match self.witness_answers() {
                 true => self.told = true,
                 false => self.nodes[1 - i].wiped = true,
@@ -156,17 +156,17 @@ impl State {
     }
 }
 
-/// The number of states, or the first one in which both nodes run groups.
+/// Returns the number of reachable states, or the first state in which both nodes run groups.
 fn explore(without: Option<Rule>) -> Result<usize, State> {
     let mut seen = BTreeSet::from([State::first()]);
-    let mut left = vec![State::first()];
-    while let Some(state) = left.pop() {
+    let mut pending = vec![State::first()];
+    while let Some(state) = pending.pop() {
         for next in state.next(without) {
             if next.nodes[0].runs && next.nodes[1].runs {
                 return Err(next);
             }
             if seen.insert(next) {
-                left.push(next);
+                pending.push(next);
             }
         }
     }
@@ -176,12 +176,12 @@ fn explore(without: Option<Rule>) -> Result<usize, State> {
 #[test]
 fn whatever_is_lost_forced_and_started_again_one_node_runs_groups() {
     let states = explore(None).unwrap_or_else(|both| panic!("two owners: {both:#?}"));
-    assert!(states > 500, "{states} states are no exploration");
+    assert!(states > 500, "only {states} states were explored");
 }
 
 #[test]
 fn each_rule_is_needed() {
     for rule in [Rule::Confirmation, Rule::Promise, Rule::Memory, Rule::Eviction] {
-        assert!(explore(Some(rule)).is_err(), "{rule:?} could be left out");
+        assert!(explore(Some(rule)).is_err(), "omitting {rule:?} caused no violation");
     }
 }

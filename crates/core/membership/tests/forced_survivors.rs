@@ -1,9 +1,10 @@
-//! A model of `steadfast quorum force` with several survivors, around the real `membership::force::check`.
+//! A model check of `steadfast quorum force` with several survivors, using the production `membership::force::check`.
 //!
-//! Four nodes run Raft until some of them are lost for good. Then the command is run on two survivors, concurrently and
-//! repeatedly, and may be aborted at any step, while elections and replication continue among the survivors. In every
-//! order of steps there is at most one cluster, and it has each acknowledged entry that a survivor had. Each rule is left
-//! out once, and the harm has to be found. Not modelled: the witness and lost nodes that return (see `forced_quorum`).
+//! Four nodes run Raft until some are lost permanently. The command is then run on two survivors, concurrently and
+//! repeatedly, and may be aborted at any step, while elections and replication continue among the survivors. Every
+//! interleaving must yield at most one cluster, which has every acknowledged entry that a survivor had. Each rule is
+//! omitted once, and the search must then find the violation. The witness and the return of lost nodes are not
+//! modelled here (see `forced_quorum`).
 
 use membership::force::{Survivor, check};
 use model::NodeId;
@@ -18,7 +19,7 @@ const FORCED_ON: [usize; 2] = [0, 1];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// A node on which the command is running answers no query.
+    /// A node on which the command is running does not respond to queries.
     MutualExclusion,
     /// Only a node with the newest log is forced.
     NewestLog,
@@ -35,7 +36,7 @@ enum Harm {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Entry {
     term: u8,
-    /// The entry makes this node the only voter.
+    /// If set, the entry makes the given node the only voter.
     forced: Option<usize>,
 }
 
@@ -53,7 +54,7 @@ struct State {
     nodes: [Node; NODES],
     is_after_loss: bool,
     is_forced: bool,
-    /// Index and term.
+    /// The index and term of each acknowledged entry.
     acknowledged: BTreeSet<(usize, u8)>,
 }
 
@@ -81,7 +82,7 @@ impl Model {
         (0..NODES).filter(|id| !state.is_after_loss || !self.lost.contains(id)).collect()
     }
 
-    /// Every state that one step leads to.
+    /// Returns all successor states.
     fn next(self, state: &State) -> Result<Vec<State>, Harm> {
         let mut next = vec![State { is_after_loss: true, ..state.clone() }];
         for id in self.alive(state) {
@@ -96,7 +97,7 @@ impl Model {
         Ok(next)
     }
 
-    /// An election by each majority of the original voters.
+    /// Returns the states after `id` is elected by each possible majority of the original voters.
     fn elect(self, state: &State, id: usize) -> Result<Vec<State>, Harm> {
         let (log, mut next) = (&state.nodes[id].log, Vec::new());
         let mut electors = self.alive(state);
@@ -106,7 +107,7 @@ impl Model {
         for mask in 0..1_u8 << NODES {
             let quorum: Vec<usize> = (0..NODES).filter(|other| mask >> other & 1 == 1).collect();
             let is_quorum =
-                quorum.len() * 2 > self.voters.len() && quorum.iter().all(|it| electors.contains(it));
+                quorum.len() * 2 > self.voters.len() && quorum.iter().all(|voter| electors.contains(voter));
             if !is_quorum || !quorum.contains(&id) || forced_node(log).is_some() {
                 continue;
             }
@@ -135,12 +136,12 @@ impl Model {
             next.push(changed);
         };
         if leader.log.len() < ENTRIES_MAX && !state.is_after_loss {
-            add(&|it| it.nodes[id].log.push(Entry { term: leader.term, forced: None }));
+            add(&|successor| successor.nodes[id].log.push(Entry { term: leader.term, forced: None }));
         }
         for other in self.alive(state).into_iter().filter(|other| *other != id) {
             if state.nodes[other].term <= leader.term {
-                add(&|it| {
-                    let follower = &mut it.nodes[other];
+                add(&|successor| {
+                    let follower = &mut successor.nodes[other];
                     (follower.term, follower.leads, follower.log) = (leader.term, false, leader.log.clone());
                 });
             }
@@ -148,7 +149,7 @@ impl Model {
         let last = (leader.log.len() - 1, leader.term);
         let copies = self.voters.iter().filter(|voter| has(&state.nodes[**voter].log, last)).count();
         if copies * 2 > self.voters.len() && !state.is_after_loss {
-            add(&|it| _ = it.acknowledged.insert(last));
+            add(&|successor| _ = successor.acknowledged.insert(last));
         }
         next
     }
@@ -202,16 +203,16 @@ impl Model {
         Ok(state)
     }
 
-    /// All reachable states, or the first harm.
+    /// Returns all reachable states, or the first violation.
     fn explore(self) -> Result<BTreeSet<State>, Harm> {
-        let (mut seen, mut left) = (BTreeSet::from([State::default()]), vec![State::default()]);
-        while let Some(state) = left.pop() {
+        let (mut seen, mut pending) = (BTreeSet::from([State::default()]), vec![State::default()]);
+        while let Some(state) = pending.pop() {
             for mut next in self.next(&state)? {
                 for lost in self.lost.iter().filter(|_| next.is_after_loss) {
                     next.nodes[*lost] = Node::default();
                 }
                 if seen.insert(next.clone()) {
-                    left.push(next);
+                    pending.push(next);
                 }
             }
         }
@@ -231,7 +232,7 @@ const MAJORITY: Model = Model { voters: &[1, 2, 3], lost: &[3], without: None };
 #[test]
 fn survivors_form_one_cluster_that_has_every_acknowledged_entry_of_theirs() {
     for model in [HALF, LEARNERS] {
-        let states = model.explore().unwrap_or_else(|harm| panic!("{harm:?} in {model:?}"));
+        let states = model.explore().unwrap_or_else(|violation| panic!("{violation:?} in {model:?}"));
         assert!(states.iter().any(|state| state.is_forced && !state.acknowledged.is_empty()), "{model:?}");
     }
     assert_eq!(MAJORITY.explore().err(), None);
@@ -239,11 +240,11 @@ fn survivors_form_one_cluster_that_has_every_acknowledged_entry_of_theirs() {
 
 #[test]
 fn each_rule_is_needed() {
-    for (model, rule, harm) in [
+    for (model, rule, violation) in [
         (HALF, Rule::MutualExclusion, Harm::TwoClusters),
         (MAJORITY, Rule::NoOtherMajority, Harm::TwoClusters),
         (HALF, Rule::NewestLog, Harm::LostEntry),
     ] {
-        assert_eq!(Model { without: Some(rule), ..model }.explore().err(), Some(harm), "{rule:?}");
+        assert_eq!(Model { without: Some(rule), ..model }.explore().err(), Some(violation), "{rule:?}");
     }
 }

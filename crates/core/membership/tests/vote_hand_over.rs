@@ -1,25 +1,26 @@
-//! A model of two nodes without a third vote: one of them votes, and hands its vote over before it stops.
+//! A model check of two nodes without a tiebreaker: the only voter hands over its vote before it stops.
 //!
-//! Every order of writes, replication, elections, stops, crashes and boots is tried. While both nodes vote, an election
-//! and a commit need both, so one log is always a prefix of the other. The joint configurations on either side of
-//! {n1, n2} need both nodes as well, and are one entry here. Each rule is left out once, and its harm has to be found.
+//! The check explores every interleaving of writes, replication, elections, shutdowns, crashes and boots. While both
+//! nodes vote, elections and commits need both, so one log is always a prefix of the other. The joint configurations
+//! before and after {n1, n2} also need both nodes, so the model merges them into one entry. Each rule is omitted once,
+//! and the search must then find the corresponding violation.
 
 use std::collections::BTreeSet;
 
-/// Entries in a run: enough for the vote to go there and back, with writes between.
+/// The maximum log length. Enough to hand the vote over and back, with writes in between.
 const ENTRIES_MAX: usize = 7;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// From the first proposal on, leases need the other node's answers.
+    /// From the first proposal of a handover on, granting a lease requires the other node's response.
     LeasesNeedBoth,
-    /// A node that has shared its vote ends only when the change is complete.
+    /// A node that has started a handover exits only after the change is complete.
     EndsAfterCommit,
-    /// A node that is stopping is given no vote.
+    /// A node that is shutting down never receives the vote.
     NotToStoppingNode,
-    /// While both nodes answer, a write is acknowledged once it is on both disks.
+    /// While both nodes are reachable, a write is acknowledged only after it is on both disks.
     WritesOnBothDisks,
-    /// A node without a vote forms no cluster.
+    /// A node that is not a voter never forms a cluster.
     OnlyVoterForms,
 }
 
@@ -42,11 +43,11 @@ enum Entry {
 struct Node {
     up: bool,
     stopping: bool,
-    /// As far as it knows itself.
+    /// Whether the node believes that it is the leader.
     leads: bool,
-    /// Entries on its disk.
+    /// The number of entries on its disk.
     stored: usize,
-    /// Entries that it knows to be committed.
+    /// The number of entries that it knows to be committed.
     committed: usize,
 }
 
@@ -54,7 +55,7 @@ struct Node {
 struct State {
     log: Vec<Entry>,
     nodes: [Node; 2],
-    /// Hand-overs begun since both nodes are stopping.
+    /// The number of handovers started while both nodes are shutting down.
     late_hand_overs: u8,
     harm: Option<Harm>,
 }
@@ -66,7 +67,7 @@ struct Steps<'s> {
 }
 
 impl State {
-    /// The only voter according to the first `length` entries; none if both vote.
+    /// Returns the only voter according to the first `length` entries, or `None` if both nodes vote.
     fn only_voter(&self, length: usize) -> Option<usize> {
         match self.log[..length].iter().rfind(|entry| **entry != Entry::Write) {
             Some(Entry::OnlyVoter(node)) => Some(*node),
@@ -105,74 +106,74 @@ impl Steps<'_> {
     }
 
     fn add_starts_and_ends(&mut self, i: usize) {
-        let (one, other) = (self.from.nodes[i], self.from.nodes[1 - i]);
-        self.add(!one.up, |it| it.nodes[i].up = true);
-        self.add(one.up, |it| it.end(i));
-        self.add(one.up, |it| it.nodes[i].stopping = true);
+        let (node, other) = (self.from.nodes[i], self.from.nodes[1 - i]);
+        self.add(!node.up, |state| state.nodes[i].up = true);
+        self.add(node.up, |state| state.end(i));
+        self.add(node.up, |state| state.nodes[i].stopping = true);
         let other_stays = other.up && !other.stopping;
-        let has_handed_over = match self.from.only_voter(one.stored) {
+        let has_handed_over = match self.from.only_voter(node.stored) {
             Some(voter) => voter != i,
             None => !self.keeps(Rule::EndsAfterCommit),
         };
-        // A vote that is offered to a node just as it ends is as good as a crash of that node.
-        let knows_all = one.stored == self.from.log.len();
-        self.add(one.stopping && (has_handed_over || !other_stays), |it| {
-            it.end(i);
-            if other_stays && knows_all && it.only_voter(other.stored) != Some(1 - i) {
-                it.harm = Some(Harm::StopEndsTheOtherNode);
+        // Offering the vote to a node just as it exits is equivalent to a crash of that node.
+        let knows_all = node.stored == self.from.log.len();
+        self.add(node.stopping && (has_handed_over || !other_stays), |state| {
+            state.end(i);
+            if other_stays && knows_all && state.only_voter(other.stored) != Some(1 - i) {
+                state.harm = Some(Harm::StopEndsTheOtherNode);
             }
         });
     }
 
     fn add_elections(&mut self, i: usize) {
-        let (one, other) = (self.from.nodes[i], self.from.nodes[1 - i]);
-        let is_elected = match self.from.only_voter(one.stored) {
+        let (node, other) = (self.from.nodes[i], self.from.nodes[1 - i]);
+        let is_elected = match self.from.only_voter(node.stored) {
             Some(voter) => voter == i || !self.keeps(Rule::OnlyVoterForms),
-            None => other.up && one.stored >= other.stored,
+            None => other.up && node.stored >= other.stored,
         };
-        // The part of the former leader that grants leases hears of it later.
-        self.add(one.up && is_elected, |it| it.nodes[i].leads = true);
-        self.add(one.leads && other.leads, |it| it.nodes[i].leads = false);
+        // The previous leader's lease authority learns of the election only in a later step.
+        self.add(node.up && is_elected, |state| state.nodes[i].leads = true);
+        self.add(node.leads && other.leads, |state| state.nodes[i].leads = false);
     }
 
     fn add_leading(&mut self, i: usize) {
-        let (one, other) = (self.from.nodes[i], self.from.nodes[1 - i]);
-        if !one.leads || one.stored < self.from.log.len() {
+        let (node, other) = (self.from.nodes[i], self.from.nodes[1 - i]);
+        if !node.leads || node.stored < self.from.log.len() {
             return;
         }
-        let is_alone = self.from.only_voter(one.stored) == Some(i);
-        self.add(other.up && other.stored < one.stored, |it| {
-            it.nodes[1 - i] = Node { stored: other.stored + 1, leads: false, ..other };
+        let is_alone = self.from.only_voter(node.stored) == Some(i);
+        self.add(other.up && other.stored < node.stored, |state| {
+            state.nodes[1 - i] = Node { stored: other.stored + 1, leads: false, ..other };
         });
-        self.add(is_alone || other.stored == one.stored, |it| it.nodes[i].committed = one.stored);
-        let is_settled = one.committed == one.stored;
-        let may_acknowledge = other.stored == one.stored || !self.keeps(Rule::WritesOnBothDisks);
-        self.add(is_settled && other.up && may_acknowledge, |it| {
-            if it.log[other.stored..].contains(&Entry::Write) {
-                it.harm = Some(Harm::WriteOnOneDisk);
+        self.add(is_alone || other.stored == node.stored, |state| state.nodes[i].committed = node.stored);
+        let is_settled = node.committed == node.stored;
+        let may_acknowledge = other.stored == node.stored || !self.keeps(Rule::WritesOnBothDisks);
+        self.add(is_settled && other.up && may_acknowledge, |state| {
+            if state.log[other.stored..].contains(&Entry::Write) {
+                state.harm = Some(Harm::WriteOnOneDisk);
             }
         });
-        if !is_settled || one.stored == ENTRIES_MAX {
+        if !is_settled || node.stored == ENTRIES_MAX {
             return;
         }
-        self.add(true, |it| it.append(i, Entry::Write));
-        self.add(!is_alone, |it| it.append(i, Entry::OnlyVoter(i)));
+        self.add(true, |state| state.append(i, Entry::Write));
+        self.add(!is_alone, |state| state.append(i, Entry::OnlyVoter(i)));
         let may_receive = other.up && (!other.stopping || !self.keeps(Rule::NotToStoppingNode));
-        self.add(is_alone && one.stopping && may_receive, |it| {
-            it.append(i, Entry::BothVote);
-            it.late_hand_overs += u8::from(other.stopping);
-            it.harm = (it.late_hand_overs > 1).then_some(Harm::VoteBounces);
+        self.add(is_alone && node.stopping && may_receive, |state| {
+            state.append(i, Entry::BothVote);
+            state.late_hand_overs += u8::from(other.stopping);
+            state.harm = (state.late_hand_overs > 1).then_some(Harm::VoteBounces);
         });
     }
 }
 
-/// The number of states, or the first harm.
+/// Returns the number of reachable states, or the first violation.
 fn explore(without: Option<Rule>) -> Result<usize, Harm> {
     let node = Node { stored: 1, committed: 1, ..Node::default() };
     let first = State { log: vec![Entry::OnlyVoter(0)], nodes: [node; 2], late_hand_overs: 0, harm: None };
     let mut seen = BTreeSet::from([first.clone()]);
-    let mut left = std::collections::VecDeque::from([first]);
-    while let Some(state) = left.pop_front() {
+    let mut pending = std::collections::VecDeque::from([first]);
+    while let Some(state) = pending.pop_front() {
         let mut steps = Steps { from: &state, without, all: Vec::new() };
         if steps.grants_leases_alone(0) && steps.grants_leases_alone(1) {
             return Err(Harm::TwoNodesGrantLeases);
@@ -183,7 +184,7 @@ fn explore(without: Option<Rule>) -> Result<usize, Harm> {
             steps.add_elections(node);
             steps.add_leading(node);
         }
-        left.extend(steps.all.into_iter().filter(|next| seen.insert(next.clone())));
+        pending.extend(steps.all.into_iter().filter(|next| seen.insert(next.clone())));
     }
     Ok(seen.len())
 }
@@ -191,18 +192,18 @@ fn explore(without: Option<Rule>) -> Result<usize, Harm> {
 #[test]
 fn the_vote_moves_safely_in_every_order_of_stops_crashes_and_boots() {
     let states = explore(None).unwrap();
-    assert!(states > 10_000, "{states} states are no exploration");
+    assert!(states > 10_000, "only {states} states were explored");
 }
 
 #[test]
 fn each_rule_prevents_its_harm() {
-    for (rule, harm) in [
+    for (rule, violation) in [
         (Rule::LeasesNeedBoth, Harm::TwoNodesGrantLeases),
         (Rule::EndsAfterCommit, Harm::StopEndsTheOtherNode),
         (Rule::NotToStoppingNode, Harm::VoteBounces),
         (Rule::WritesOnBothDisks, Harm::WriteOnOneDisk),
         (Rule::OnlyVoterForms, Harm::TwoNodesGrantLeases),
     ] {
-        assert_eq!(explore(Some(rule)), Err(harm), "without {rule:?}");
+        assert_eq!(explore(Some(rule)), Err(violation), "without {rule:?}");
     }
 }
