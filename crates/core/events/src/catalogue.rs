@@ -1,16 +1,16 @@
-//! The entries, one file per theme.
+//! The catalogue entries, one file per topic.
 //!
-//! An entry is written once, as below; the macro makes the struct, its [`crate::Entry`] and the
-//! conversion into a [`crate::Draft`]. Messages are whole sentences. Cause and remedy are for
-//! somebody who was woken up: plain words, and the next command in backticks. Fields carry what
-//! is particular to the occasion and never a secret.
+//! Each event is declared once; the macro generates its struct, its [`crate::Entry`] and the
+//! conversion into a [`crate::Draft`]. Messages are complete sentences. The cause and the remedy are
+//! written for an on-call administrator: standard terms, and the next command in backticks. Fields
+//! hold the details of one occurrence, and never a secret.
 
 use crate::entry::Entry;
 
 /// Declares events.
 ///
 /// `ID Struct "NAME" Level { /// meaning⏎ field: Type, … } => "message with {field}" cause: "…",
-/// remedy: "…";` An optional field says with `= "…"` what the message shows in its absence.
+/// remedy: "…";` An optional field declares with `= "…"` the text that the message shows for `None`.
 macro_rules! catalogue {
     ($(
         $id:literal $type:ident $name:literal $level:ident {
@@ -19,7 +19,7 @@ macro_rules! catalogue {
         cause: $cause:literal, remedy: $remedy:literal;
     )+) => {
         $(
-            #[allow(rustdoc::broken_intra_doc_links, reason = "optional parts of a message stand in brackets")]
+            #[allow(rustdoc::broken_intra_doc_links, reason = "optional parts of a message are in brackets")]
             #[doc = concat!("Event ", $id, ", ", $name, ": ", $message)]
             #[derive(Debug, Clone, PartialEq, Eq)]
             pub struct $type {
@@ -27,7 +27,7 @@ macro_rules! catalogue {
             }
 
             impl $type {
-                /// What the catalogue says of it.
+                /// The catalogue entry of this event.
                 pub const ENTRY: &'static $crate::Entry = &$crate::Entry {
                     id: $id,
                     name: $name,
@@ -54,7 +54,7 @@ macro_rules! catalogue {
             }
         )+
 
-        /// The entries of this theme.
+        /// The entries of this topic.
         pub(super) const ENTRIES: &[&$crate::Entry] = &[$( $type::ENTRY ),+];
     };
     (@absent) => { None };
@@ -73,7 +73,7 @@ pub mod resources;
 pub mod security;
 pub mod versions;
 
-/// Every theme's entries.
+/// The entries of all topics.
 pub(crate) const THEMES: &[&[&Entry]] = &[
     forming::ENTRIES,
     membership::ENTRIES,

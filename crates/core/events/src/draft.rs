@@ -1,4 +1,4 @@
-//! An event that has happened and is not yet in a log.
+//! An event that has been raised but not yet written to a log.
 
 use crate::entry::Entry;
 use crate::render;
@@ -7,35 +7,35 @@ use model::{NodeName, Revision, Timestamp};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-/// An event without its place in a log.
+/// An event without a sequence number, node or timestamp.
 ///
-/// Made from an event's struct by `From`; its fields are bounded then, because some of them come
-/// from peers that have proven nothing yet.
+/// Created from an event's struct with `From`. The conversion truncates the fields, because some of
+/// them come from unauthenticated peers.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Draft {
-    /// What the catalogue says of it.
+    /// The catalogue entry.
     pub entry: &'static Entry,
-    /// Its fields, by name.
+    /// The field values, by name.
     pub fields: Map<String, Value>,
-    /// The change of the cluster database that it tells of.
+    /// The revision of the cluster database change that the event reports, if any.
     pub revision: Option<Revision>,
 }
 
 impl Draft {
-    /// The same event, as the telling of a change of the cluster database.
+    /// Marks the event as the report of the cluster database change at `revision`.
     #[must_use]
     pub fn at_revision(mut self, revision: Revision) -> Self {
         self.revision = Some(revision);
         self
     }
 
-    /// The message: one line, without control characters, of bounded length.
+    /// Renders the message as one line of bounded length, without control characters.
     #[must_use]
     pub fn text(&self) -> String {
         render::message(self.entry, &self.fields)
     }
 
-    /// The event as it is stored and sent.
+    /// Converts the draft into the record that is stored and sent.
     #[must_use]
     pub fn into_record(self, seq: u64, node: NodeName, time: Timestamp) -> EventRecord {
         EventRecord {
@@ -52,8 +52,8 @@ impl Draft {
     }
 }
 
-/// A field as JSON, bounded. A value that JSON cannot hold (no field type has one) is told
-/// rather than lost.
+/// Serializes a field to JSON and truncates it. If serialization fails (it does for none of the current
+/// field types), the error message becomes the value.
 pub(crate) fn field<T: Serialize>(value: &T) -> Value {
     let json = serde_json::to_value(value).unwrap_or_else(|error| Value::String(error.to_string()));
     render::bounded(json)

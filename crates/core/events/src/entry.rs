@@ -5,50 +5,50 @@ use std::fmt;
 /// One event of the catalogue.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its number: Microsoft's where the meaning is the same, else 20000 and up.
+    /// The event id: Microsoft's id if the meaning is the same, otherwise 20000 or higher.
     pub id: u32,
-    /// Its symbolic name, such as `NODE_EVICTED`.
+    /// The symbolic name, such as `NODE_EVICTED`.
     pub name: &'static str,
-    /// How bad it is.
+    /// The severity.
     pub level: Level,
-    /// The message, with a `{field}` for each of its fields.
+    /// The message template, with a `{field}` placeholder for each field.
     pub message: &'static str,
     /// The fields, in the order of the struct.
     pub fields: &'static [Field],
-    /// What leads to it, for people.
+    /// The usual causes, for administrators.
     pub cause: &'static str,
-    /// What to do about it, with the next command, for people.
+    /// The recommended action, including the next command.
     pub remedy: &'static str,
 }
 
 /// A field of an event.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Its name, in the message and in JSON.
+    /// The name used in the message template and in JSON.
     pub name: &'static str,
-    /// What it means.
+    /// The description that `steadfast explain` prints.
     pub meaning: &'static str,
-    /// Its type, as the source writes it.
+    /// The Rust type, as written in the source.
     pub kind: &'static str,
-    /// What the message says where the field has no value.
+    /// The text that the message shows if the field has no value.
     pub absent: Option<&'static str>,
 }
 
-/// The level of an event.
+/// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Something happened as it should.
+    /// Normal operation.
     Information,
-    /// Nothing is lost yet.
+    /// A condition that needs attention, but has not caused an outage yet.
     Warning,
-    /// Something does not work.
+    /// An operation or a part of the cluster has failed.
     Error,
-    /// The cluster, or this node's part in it, does not work.
+    /// The cluster is not operational, or this node cannot participate in it.
     Critical,
 }
 
 impl Level {
-    /// Its word in records and filters.
+    /// The name used in records and filters.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -59,7 +59,7 @@ impl Level {
         }
     }
 
-    /// The priority of syslog and journald (RFC 5424, table 2) that means the same.
+    /// The equivalent syslog and journald priority (RFC 5424, table 2).
     #[must_use]
     pub fn syslog_priority(self) -> u8 {
         match self {

@@ -1,4 +1,4 @@
-//! Finding an entry, and printing what it says.
+//! Looks up catalogue entries and formats them for `steadfast explain`.
 
 use crate::catalogue;
 use crate::entry::Entry;
@@ -6,69 +6,69 @@ use std::sync::LazyLock;
 
 static ALL: LazyLock<Vec<&'static Entry>> = LazyLock::new(|| {
     let mut all: Vec<&'static Entry> =
-        catalogue::THEMES.iter().flat_map(|theme| theme.iter().copied()).collect();
+        catalogue::THEMES.iter().flat_map(|topic| topic.iter().copied()).collect();
     all.sort_by_key(|entry| entry.id);
     all
 });
 
-/// Columns of a terminal nobody has widened.
+/// The default terminal width.
 const COLUMNS: usize = 80;
 
-/// Every entry, by ascending id.
+/// Returns all entries, by ascending id.
 #[must_use]
 pub fn entries() -> &'static [&'static Entry] {
     &ALL
 }
 
-/// The entry of this id.
+/// Returns the entry with this id.
 #[must_use]
 pub fn entry(id: u32) -> Option<&'static Entry> {
     ALL.iter().copied().find(|entry| entry.id == id)
 }
 
-/// No event is called that.
+/// No event has the given id or name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no event `{given}`; the nearest is {} {}: run `steadfast explain {}`",
+    "unknown event `{given}`; the closest match is {} {}: run `steadfast explain {}`",
     nearest.id, nearest.name, nearest.id
 )]
 pub struct UnknownEvent {
-    /// What was asked for, cut and escaped.
+    /// The requested id or name, truncated and escaped.
     pub given: String,
-    /// The entry nearest to it.
+    /// The closest matching entry.
     pub nearest: &'static Entry,
 }
 
-/// The entry of an id or a symbolic name (in upper or lower case).
+/// Finds an entry by id or by symbolic name (case-insensitive).
 ///
 /// # Errors
-/// [`UnknownEvent`], which names the nearest entry: by number for a number, by common letters
-/// from the start for a name.
-pub fn find(what: &str) -> Result<&'static Entry, UnknownEvent> {
-    let what = what.trim();
-    let number = what.parse::<u32>().ok();
-    let is_it = |entry: &&Entry| number == Some(entry.id) || entry.name.eq_ignore_ascii_case(what);
-    if let Some(found) = ALL.iter().copied().find(is_it) {
+/// [`UnknownEventError`] with the closest match: the nearest id for a number, or the longest common
+/// prefix for a name.
+pub fn find(query: &str) -> Result<&'static Entry, UnknownEvent> {
+    let query = query.trim();
+    let number = query.parse::<u32>().ok();
+    let is_match = |entry: &&Entry| number == Some(entry.id) || entry.name.eq_ignore_ascii_case(query);
+    if let Some(found) = ALL.iter().copied().find(is_match) {
         return Ok(found);
     }
     let nearest = match number {
         Some(number) => ALL.iter().min_by_key(|entry| entry.id.abs_diff(number)),
-        None => ALL.iter().max_by_key(|entry| (common_start(entry.name, what), std::cmp::Reverse(entry.id))),
+        None => ALL.iter().max_by_key(|entry| (common_start(entry.name, query), std::cmp::Reverse(entry.id))),
     };
     let nearest = nearest.copied().unwrap_or(catalogue::THEMES[0][0]);
-    Err(UnknownEvent { given: what.chars().take(80).flat_map(char::escape_debug).collect(), nearest })
+    Err(UnknownEvent { given: query.chars().take(80).flat_map(char::escape_debug).collect(), nearest })
 }
 
 fn common_start(name: &str, given: &str) -> usize {
     name.bytes().zip(given.bytes()).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count()
 }
 
-/// What the catalogue says of an event, rendered for a terminal of 80 columns.
+/// Formats the catalogue entry of an event for an 80-column terminal.
 ///
 /// # Errors
-/// [`UnknownEvent`], as [`find`].
-pub fn explain(what: &str) -> Result<String, UnknownEvent> {
-    let entry = find(what)?;
+/// [`UnknownEventError`], as for [`find`].
+pub fn explain(query: &str) -> Result<String, UnknownEvent> {
+    let entry = find(query)?;
     let mut out = format!("{} {} ({})\n", entry.id, entry.name, entry.level);
     paragraph(&mut out, entry.message);
     heading(&mut out, "Cause", entry.cause);
@@ -87,8 +87,8 @@ fn heading(out: &mut String, title: &str, body: &str) {
     paragraph(out, body);
 }
 
-/// Appends `text`, indented by two and wrapped at 80 columns. What stands between backticks is a command to be
-/// copied, so it is not broken.
+/// Appends `text`, indented by two spaces and wrapped at 80 columns. Text between backticks is never wrapped, so
+/// that commands can be copied.
 pub fn paragraph(out: &mut String, text: &str) {
     let mut line = String::from(" ");
     for word in words(text) {
@@ -130,10 +130,10 @@ mod tests {
         assert_eq!(error.nearest.id, 1011);
         assert_eq!(
             error.to_string(),
-            "no event `1012`; the nearest is 1011 NODE_EVICTED: run `steadfast explain 1011`"
+            "unknown event `1012`; the closest match is 1011 NODE_EVICTED: run `steadfast explain 1011`"
         );
         assert_eq!(find("quorum_gone").unwrap_err().nearest.name, "QUORUM_LOST");
-        assert!(find("\u{1b}[2J").unwrap_err().to_string().starts_with("no event `\\u{1b}[2J`"));
+        assert!(find("\u{1b}[2J").unwrap_err().to_string().starts_with("unknown event `\\u{1b}[2J`"));
         assert!(find("99999999999999999999").is_err());
         assert!(find("").is_err());
     }
@@ -144,7 +144,7 @@ mod tests {
             let text = explain(&entry.id.to_string()).unwrap();
             for line in text.lines() {
                 assert!(line.chars().count() <= COLUMNS, "{}: {line}", entry.id);
-                assert!(line.matches('`').count() % 2 == 0, "{}: a command is broken: {line}", entry.id);
+                assert!(line.matches('`').count() % 2 == 0, "{}: a command is wrapped: {line}", entry.id);
             }
         }
     }

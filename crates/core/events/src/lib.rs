@@ -1,19 +1,19 @@
 //! The catalogue of numbered events: one entry per event, with cause and remedy.
 //!
-//! An event is a struct with typed fields ([`NodeEvicted`], [`QuorumLost`], …). Whoever notices
-//! something builds the struct and turns it into a [`Draft`]; whoever keeps the node's event log
-//! turns the draft into a [`model::stored::EventRecord`] by adding its place, its node and its
-//! time. So the number, the level and the words of an event exist once, in [`catalogue`], and
-//! code cannot name a field that the message lacks.
+//! An event is a struct with typed fields ([`NodeEvicted`], [`QuorumLost`], …). The code that detects
+//! a condition builds the struct and converts it into a [`Draft`]. The node's event log turns the
+//! draft into a [`model::stored::EventRecord`] by adding the sequence number, the node and the
+//! timestamp. The id, level and text of an event are therefore defined once, in [`catalogue`], and
+//! code cannot set a field that the message lacks.
 //!
-//! Numbers below 20000 are those of Microsoft's cluster service, used only where the meaning is
-//! the same (`tests/catalogue.rs` lists each with its evidence; all are verified but 1059, which is
-//! remembered alone and says so there); our own begin at 20000.
+//! Ids below 20000 are those of Microsoft's cluster service, and are used only where the meaning is
+//! the same. `tests/catalogue.rs` lists each with its source; all are verified except 1059, which is
+//! marked as unverified there. Native ids start at 20000.
 //!
-//! What it does not do: it stores nothing, sends nothing, and knows no clock.
+//! This crate performs no I/O and reads no clock.
 //!
-//! Read next: [`catalogue`] for the entries, `draft` for how a message is rendered, and
-//! `CONTRIBUTING.md` for a new one.
+//! See [`catalogue`] for the entries, `draft` for how a message is rendered, and `CONTRIBUTING.md`
+//! for how to add an event.
 
 pub mod catalogue;
 mod draft;

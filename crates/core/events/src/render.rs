@@ -1,21 +1,21 @@
-//! From a message with `{field}` places and the fields to one safe line.
+//! Renders a message template and its field values as one line that is safe to print.
 //!
-//! Field values may come from anybody who can reach a port. Whatever they hold, the line stays
-//! one line, cannot move a terminal's cursor, cannot reverse the reading direction, and stays short.
+//! Field values may come from any client that can reach a port. Regardless of their content, the result
+//! is a single line of bounded length that cannot move a terminal's cursor or reverse the text direction.
 
 use crate::entry::{Entry, Field};
 use serde_json::{Map, Value};
 
-/// The longest text a field keeps, in characters. Longer than every honest value (a path has up
-/// to 4095, but one of more than a few hundred is no honest path in a message), short enough that
-/// a flood of hostile ones does not crowd the honest events out of a bounded log.
+/// The maximum length of a text field, in characters. This is enough for legitimate values (a path can
+/// have 4095 characters, but realistic ones have a few hundred at most), and small enough that a flood
+/// of malicious values does not push legitimate events out of the size-limited log.
 pub(crate) const FIELD_CHARS_MAX: usize = 500;
 
-/// The most items a list field keeps: more nodes than a message can usefully name.
+/// The maximum number of items in a list field. A message cannot usefully list more nodes.
 pub(crate) const FIELD_ITEMS_MAX: usize = 64;
 
-/// The message of `entry` with its places filled in. A part in `[…]` is left out where a field of it is absent or
-/// empty.
+/// Renders the message of `entry`, substituting its placeholders. A part in `[…]` is omitted if one of its fields is
+/// absent or an empty list.
 pub(crate) fn message(entry: &Entry, fields: &Map<String, Value>) -> String {
     let mut out = String::with_capacity(entry.message.len() + 64);
     let mut rest = entry.message;
@@ -30,7 +30,7 @@ pub(crate) fn message(entry: &Entry, fields: &Map<String, Value>) -> String {
     out + &filled(entry, rest, fields)
 }
 
-/// Whether each place of a text has something to show.
+/// Whether every placeholder in `text` has a value other than null or an empty list.
 fn has_all(text: &str, fields: &Map<String, Value>) -> bool {
     let mut names = text.split('{').skip(1).map(|after| after.split('}').next().unwrap_or_default());
     names.all(|name| match fields.get(name) {
@@ -69,7 +69,7 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// Characters that change what a line or a terminal shows beyond themselves are written as `\u{…}`.
+/// Escapes control, zero-width, line separator and bidirectional characters as `\n`, `\t` or `\u{…}`.
 fn escape(text: &str) -> String {
     let unsafe_to_show = |c: char| {
         c.is_control()
@@ -94,7 +94,7 @@ fn cut(text: &str) -> String {
     }
 }
 
-/// The value with texts and lists cut to what a field keeps.
+/// Truncates strings to [`FIELD_CHARS_MAX`] and lists to [`FIELD_ITEMS_MAX`].
 pub(crate) fn bounded(value: Value) -> Value {
     match value {
         Value::String(text) => Value::String(cut(&text)),

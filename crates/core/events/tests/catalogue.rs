@@ -1,32 +1,32 @@
-//! What every entry must have, so that an event helps whoever reads it.
+//! Checks the rules that every catalogue entry must follow.
 
 use events::{Entry, Level, entries};
 use std::collections::BTreeSet;
 
-/// The numbers taken from Microsoft's cluster service, each with its meaning there and where that was
-/// verified. A number is borrowed only for the same meaning; a number that is merely remembered is not
-/// borrowed: such events have ids of our own. There is one exception, and it says so.
+/// The ids borrowed from Microsoft's cluster service, each with its meaning there and the source that
+/// verifies it. An id is borrowed only if the meaning is the same and verified; other events get native
+/// ids. The only exception is marked as unverified.
 const BORROWED: &[(u32, &str, &str)] = &[
     (1000, "the service hit an unexpected fatal error", WSFC),
     (1009, "the service could neither join an existing cluster nor form one", "KB Q218922, Q171451, Q251284"),
     (1011, "a node was evicted", WSFC),
-    (1021, "too little space where the cluster keeps its log", "KB Q251284"),
+    (1021, "too little disk space for the cluster's log", "KB Q251284"),
     (1049, "an address is in use on the network", WSFC),
     (1057, "the cluster database could not be loaded: missing or corrupt", WSFC),
     (1058, "the library of a resource type could not be loaded", "KB Q218922"),
     (1059, "the library of a resource type failed to initialise", UNVERIFIED),
-    (1063, "the service was stopped in order", "KB Q251284"),
+    (1063, "the service was shut down gracefully", "KB Q251284"),
     (1066, "a disk's data is corrupt", WSFC),
     (1069, "a resource failed", WSFC),
     (1070, "a node failed to join", WSFC),
     (1080, "the cluster database could not be written: disk full or damaged", WSFC),
     (1092, "forming the cluster failed", WSFC),
     (1093, "this computer is not recognised as a member", WSFC),
-    (1122, "communication with a node on a network is back", "KB 892422"),
+    (1122, "communication with a node on a network is restored", "KB 892422"),
     (1123, "communication with a node on a network is lost", "KB 892422"),
     (1127, "a cluster network interface failed", WSFC),
     (1135, "a node was removed from the active membership", WSFC),
-    (1146, "the process that hosts resource code ended and is started again", WSFC),
+    (1146, "the process that hosts resource code exited and is restarted", WSFC),
     (1177, "quorum was lost", WSFC),
     (1205, "a group could not be brought fully online or offline", WSFC),
     (1547, "a join failed because versions are incompatible", WSFC),
@@ -36,23 +36,23 @@ const BORROWED: &[(u32, &str, &str)] = &[
 /// Microsoft's documentation, "Failover clustering system log events".
 const WSFC: &str = "failover clustering system log events";
 
-/// Remembered only, and borrowed all the same, because the design asks for this number by name: it is
-/// the companion of 1058, and whoever knows that one looks for this one.
-const UNVERIFIED: &str = "asked for by the design; not verified in Microsoft's texts";
+/// Marks an id that is borrowed without a verified source, because the design requires it: 1059 is the
+/// companion of 1058, and administrators who know one will search for the other.
+const UNVERIFIED: &str = "required by the design; not verified in Microsoft's documentation";
 
 fn places(entry: &Entry) -> Vec<&'static str> {
     let after_brace = entry.message.split('{').skip(1);
-    after_brace.map(|rest| rest.split_once('}').expect("a place is closed").0).collect()
+    after_brace.map(|rest| rest.split_once('}').expect("every placeholder has a closing brace").0).collect()
 }
 
 #[test]
 fn every_entry_has_a_message_a_cause_and_a_remedy_in_whole_sentences() {
     for entry in entries() {
-        for (what, text) in [("message", entry.message), ("cause", entry.cause), ("remedy", entry.remedy)] {
-            assert!(text.len() >= 12, "{} {what}: {text:?}", entry.name);
-            assert!(!text.contains("  ") && !text.contains('\n'), "{} {what}: stray white space", entry.name);
-            assert!(text.ends_with(['.', '}', ']']), "{} {what} is not a sentence: {text:?}", entry.name);
-            assert!(text.matches('`').count() % 2 == 0, "{} {what}: unpaired backtick", entry.name);
+        for (part, text) in [("message", entry.message), ("cause", entry.cause), ("remedy", entry.remedy)] {
+            assert!(text.len() >= 12, "{} {part}: {text:?}", entry.name);
+            assert!(!text.contains("  ") && !text.contains('\n'), "{} {part}: stray white space", entry.name);
+            assert!(text.ends_with(['.', '}', ']']), "{} {part} is not a sentence: {text:?}", entry.name);
+            assert!(text.matches('`').count() % 2 == 0, "{} {part}: unpaired backtick", entry.name);
         }
     }
 }
@@ -67,11 +67,11 @@ fn every_event_above_information_names_a_command_or_a_setting_to_go_to() {
 #[test]
 fn the_places_of_a_message_are_its_fields_each_once() {
     for entry in entries() {
-        let mut places = places(entry);
+        let mut used = places(entry);
         let mut fields: Vec<&str> = entry.fields.iter().map(|field| field.name).collect();
-        places.sort_unstable();
+        used.sort_unstable();
         fields.sort_unstable();
-        assert_eq!(places, fields, "{}", entry.name);
+        assert_eq!(used, fields, "{}", entry.name);
     }
 }
 
@@ -96,9 +96,9 @@ fn no_two_entries_share_an_id_or_a_name() {
 
 #[test]
 fn names_are_upper_snake_case() {
-    let good = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
+    let is_allowed = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
     for entry in entries() {
-        assert!(entry.name.chars().all(good), "{}", entry.name);
+        assert!(entry.name.chars().all(is_allowed), "{}", entry.name);
     }
 }
 

@@ -1,4 +1,4 @@
-//! A message is one safe, short line, whatever its fields hold.
+//! Checks that a message renders as one safe line of bounded length for any field values.
 
 use events::{Draft, entries};
 use model::{NodeName, Revision, Timestamp};
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
 fn node(name: &str) -> NodeName {
-    NodeName::new(name).expect("a good name")
+    NodeName::new(name).expect("a valid node name")
 }
 
 #[test]
@@ -31,9 +31,9 @@ fn lists_and_absent_values_read_like_words() {
         })
         .text()
     };
-    let counts = "Quorum is lost: 1 voters answer, 2 are needed.";
+    let counts = "Quorum is lost (voters reachable: 1, required: 2).";
     assert_eq!(lost(&["n2", "n3"], None), format!("{counts} Missing: n2, n3."));
-    assert_eq!(lost(&[], Some("No leader.")), format!("{counts} No leader."), "nothing is missing");
+    assert_eq!(lost(&[], Some("No leader.")), format!("{counts} No leader."), "an empty list is omitted");
     let token = events::TokenCreated {
         token: model::TokenId([1; 8]),
         node: None,
@@ -42,7 +42,7 @@ fn lists_and_absent_values_read_like_words() {
     };
     assert_eq!(
         Draft::from(token).text(),
-        "Join token 0101010101010101 for the first node that uses it was made by root on n1; \
+        "Join token 0101010101010101 for the first node that uses it was created by root on n1; \
          it expires at 1970-01-01T00:00:00.000Z."
     );
 }

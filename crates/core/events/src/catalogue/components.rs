@@ -1,314 +1,327 @@
-//! Components: baselines, who signs them, and what differs from them. Own ids 21000 to 21099.
+//! Events about baselines, signers, component differences, the guard and rollouts. Ids 21000 to 21099.
 
 use model::NodeName;
 
 catalogue! {
     21001 BaselineInstalled "BASELINE_INSTALLED" Information {
-        /// its number
+        /// the baseline generation
         generation: u64,
-        /// how many files it has
+        /// the number of components
         components: u64,
-        /// who signed it
+        /// the signers
         signers: String,
-        /// who installed it
+        /// the user who installed the baseline
         by: String,
-        /// why
+        /// the reason given
         reason: String,
-    } => "Baseline {generation} with {components} components is what nodes are measured by from now on: installed \
-          by {by}, signed by {signers}. Reason: {reason}"
-    cause: "Somebody captured, raised or rolled back the baseline, or changed its rules.",
-    remedy: "Nothing to do. `steadfast baseline diff` says what changed; `steadfast baseline rollback` goes back.";
+    } => "Baseline {generation} ({components} components, signed by {signers}) was installed by {by} and is now in \
+          effect. Reason: {reason}"
+    cause: "An administrator captured, raised or rolled back the baseline, or changed its rules.",
+    remedy: "No action is needed. `steadfast baseline diff` shows what changed, and `steadfast baseline rollback` \
+             restores the previous baseline.";
 
     21002 SignerEnrolled "SIGNER_ENROLLED" Information {
         /// the signer
         signer: String,
-        /// who enrolled it
+        /// the user who enrolled the signer
         by: String,
-    } => "{signer} may sign baselines from now on: enrolled by {by}."
-    cause: "`steadfast baseline signer add`, or the first `steadfast baseline capture` of the cluster.",
-    remedy: "If nobody should have done this: `steadfast baseline signer remove SIGNER`.";
+    } => "{signer} was enrolled as a baseline signer by {by}."
+    cause: "`steadfast baseline signer add` was run, or `steadfast baseline capture` was run for the first time in \
+            this cluster.",
+    remedy: "If the enrolment was not authorized, run `steadfast baseline signer remove SIGNER`.";
 
     21003 SignerRemoved "SIGNER_REMOVED" Information {
         /// the signer
         signer: String,
-        /// who removed it
+        /// the user who removed the signer
         by: String,
-    } => "{signer} may not sign baselines any more: removed by {by}."
-    cause: "`steadfast baseline signer remove`.",
-    remedy: "Nothing to do. If nobody is left who may sign, `steadfast baseline signer add` enrols somebody.";
+    } => "{signer} was removed from the baseline signers by {by}."
+    cause: "`steadfast baseline signer remove` was run.",
+    remedy: "No action is needed. If no signer is left, enrol one with `steadfast baseline signer add`.";
 
     21010 ComponentBroken "COMPONENT_BROKEN" Error {
-        /// the file
+        /// the path of the component
         path: String,
-        /// what kind of difference
+        /// the class of the difference
         class: String,
-        /// what was validated
+        /// the validated version
         expected: String,
-        /// what is there
+        /// the version on this node
         found: String,
-        /// who changed it
-        process: Option<String> = "not known",
-        /// which resources this node is not ready for because of it
+        /// the process that changed the file
+        process: Option<String> = "unknown",
+        /// the resources that this node is not ready to run as a result
         resources: String,
-        /// the number of the baseline
+        /// the baseline generation
         generation: u64,
-    } => "{path} is {class} on this node. Baseline {generation} has {expected}; found is {found}. Changed by: \
-          {process}. While another node is ready, this one is not given: {resources}. What runs is left alone."
-    cause: "An installer, a copy by hand or a damaged disk replaced a file that resources stand on, mostly an \
-            older one over a newer one. What is there was never validated on this cluster.",
-    remedy: "`steadfast component show PATH` says what is known of it. Put the validated file back (for a package: \
-             install the version that the baseline names), or, if this one is right, `steadfast baseline capture`.";
+    } => "{path} is {class} on this node. Baseline {generation} expects {expected}; found {found}. Changed by: \
+          {process}. While another node is ready, these resources are not placed on this node: {resources}. Running \
+          resources are not affected."
+    cause: "An installer, a manual copy or a damaged disk replaced a file that resources depend on, usually with an \
+            older version. The current file was never validated on this cluster.",
+    remedy: "`steadfast component show PATH` shows the details. Restore the validated file (for a package, install the \
+             version recorded in the baseline). If the current file is correct, run `steadfast baseline capture` \
+             instead.";
 
     21011 ComponentDiffers "COMPONENT_DIFFERS" Warning {
-        /// the file
+        /// the path of the component
         path: String,
-        /// what kind of difference
+        /// the class of the difference
         class: String,
-        /// what was validated
+        /// the validated version
         expected: String,
-        /// what is there
+        /// the version on this node
         found: String,
-        /// who changed it
-        process: Option<String> = "not known",
-        /// which resources stand on it
+        /// the process that changed the file
+        process: Option<String> = "unknown",
+        /// the resources that depend on the file
         resources: String,
-        /// the number of the baseline
+        /// the baseline generation
         generation: u64,
-    } => "{path} is {class} on this node. Baseline {generation} has {expected}; found is {found}. Changed by: \
-          {process}. Others go before this node where these are placed: {resources}."
-    cause: "Mostly an ordinary update. What is there is not known to be bad, and was not validated yet.",
-    remedy: "When the update is on all nodes and works: `steadfast baseline raise`. `steadfast component diff` says \
-             what else differs.";
+    } => "{path} is {class} on this node. Baseline {generation} expects {expected}; found {found}. Changed by: \
+          {process}. Other nodes are preferred for these resources: {resources}."
+    cause: "The usual cause is a routine update. The current file is not known to be faulty, but has not been \
+            validated yet.",
+    remedy: "When the update is installed on all nodes and works, run `steadfast baseline raise`. `steadfast component \
+             diff` shows the other differences.";
 
     21012 ComponentRestored "COMPONENT_RESTORED" Information {
-        /// the file
+        /// the path of the component
         path: String,
-        /// the number of the baseline
+        /// the baseline generation
         generation: u64,
-    } => "{path} is as baseline {generation} has it."
-    cause: "It was put back, or the baseline was raised to what is there. That it differed was told as event 21010 \
-            or 21011.",
-    remedy: "Nothing to do.";
+    } => "{path} matches baseline {generation} again."
+    cause: "The file was restored, or the baseline was raised to the current version. Event 21010 or 21011 reported \
+            the difference.",
+    remedy: "No action is needed.";
 
     21013 ProcessStale "PROCESS_STALE" Warning {
-        /// the file
+        /// the path of the component
         path: String,
-        /// who still has what was there before
+        /// the processes that still use the old version
         processes: String,
-        /// of which resources
+        /// the resources that the processes belong to
         resources: String,
-    } => "{path} was replaced, and {processes} of {resources} still runs with what was there before."
-    cause: "A program goes on with the files that it has opened, also when they are replaced. What is on the disk \
-            now is tried for the first time when it is started again, at the latest in a failover.",
-    remedy: "`steadfast resource restart RESOURCE` at a time that suits, or `steadfast group move GROUP`.";
+    } => "{path} was replaced, but the old version is still in use by {processes} of {resources}."
+    cause: "A process keeps using the files that it has opened, even after they are replaced. The new version stays \
+            untested until the next restart, which may be a failover.",
+    remedy: "At a convenient time, run `steadfast resource restart RESOURCE` or `steadfast group move GROUP`.";
 
     21014 ComponentsUnwatched "COMPONENTS_UNWATCHED" Warning {
-        /// why
+        /// the error
         problem: String,
-    } => "Changes of components are found by looking every two seconds only, because the kernel does not tell of \
-          them: {problem}"
-    cause: "fanotify(7) needs Linux 5.9 and CAP_SYS_ADMIN.",
-    remedy: "Nothing breaks. Run the daemon as root, outside of a container that takes that right away; `systemctl cat \
-             steadfast` shows how it is started.";
+    } => "Components are polled every two seconds, because the kernel's change notifications are unavailable: \
+          {problem}"
+    cause: "fanotify(7) requires Linux 5.9 and CAP_SYS_ADMIN.",
+    remedy: "Changes are still detected. Run the daemon as root, and not in a container that drops this capability. \
+             `systemctl cat steadfast` shows how the daemon is started.";
 
     21015 BaselineRefused "BASELINE_REFUSED" Error {
-        /// its number
+        /// the baseline generation
         generation: u64,
-        /// what is wrong with it
+        /// why the baseline was rejected
         problem: String,
-    } => "Baseline {generation} is not used on this node: {problem} The one before is."
-    cause: "The baseline in the cluster database carries no signature of anybody who may sign, or was altered.",
-    remedy: "`steadfast baseline history` says who made it. If it was not you, look for who has administrator's \
-             rights; then `steadfast baseline rollback`.";
+    } => "This node rejected baseline {generation} and keeps using the previous baseline: {problem}"
+    cause: "The baseline in the cluster database has no signature from an enrolled signer, or was modified after \
+            signing.",
+    remedy: "`steadfast baseline history` shows who created the baseline. If the change was not authorized, review who \
+             has administrator privileges, then run `steadfast baseline rollback`.";
 
     21016 LoweringExpired "LOWERING_EXPIRED" Warning {
-        /// the number of the baseline
+        /// the baseline generation
         generation: u64,
-        /// what was let through, in words
+        /// the exception that has expired
         what: String,
-    } => "What baseline {generation} let through was to end by now: {what}"
-    cause: "Somebody lowered the baseline or waived a difference for a while, and that time is over.",
-    remedy: "Install what is right and `steadfast baseline raise`, or let it through anew, with a reason.";
+    } => "A temporary exception in baseline {generation} has expired: {what}"
+    cause: "An administrator lowered the baseline or waived a difference for a limited time, and that time has passed.",
+    remedy: "Install the correct version and run `steadfast baseline raise`, or renew the exception with a reason.";
 
     21017 PackagesUnreadable "PACKAGES_UNREADABLE" Warning {
-        /// what is wrong
+        /// the error
         problem: String,
-    } => "It cannot be told which packages components belong to: {problem}"
-    cause: "The database of the package manager is damaged, or in the middle of a change that was cut short. Files \
-            are compared by their content meanwhile; a newer version cannot be told from a foreign one.",
-    remedy: "`dpkg --audit` and `dpkg --configure -a`, or `rpm --rebuilddb`.";
+    } => "Could not determine which packages the components belong to: {problem}"
+    cause: "The package database is damaged, or a package operation was interrupted. Until this is fixed, files are \
+            compared by content only, so a newer version cannot be distinguished from a foreign file.",
+    remedy: "Run `dpkg --audit` and `dpkg --configure -a`, or `rpm --rebuilddb`.";
 
     21018 NodeInMaintenance "NODE_IN_MAINTENANCE" Warning {
         /// the node
         node: NodeName,
-        /// how many files differ
+        /// the number of components that differ
         differ: u64,
-        /// the number of the baseline
+        /// the baseline generation
         generation: u64,
-    } => "{node} joined, and runs nothing yet: {differ} of its components differ from baseline {generation}."
-    cause: "A node that joins must have what was validated, before anything relies on it.",
-    remedy: "`steadfast component diff NODE` says what differs. Install what the baseline has; the node takes part \
-             as soon as nothing differs.";
+    } => "Node {node} has joined but cannot run groups yet: {differ} of its components differ from baseline \
+          {generation}."
+    cause: "A new node must match the baseline before the cluster places groups on it.",
+    remedy: "`steadfast component diff NODE` shows the differences. Install the versions recorded in the baseline. The \
+             node becomes eligible for groups as soon as it matches.";
 
     21019 NodeMatchesBaseline "NODE_MATCHES_BASELINE" Information {
         /// the node
         node: NodeName,
-        /// the number of the baseline
+        /// the baseline generation
         generation: u64,
-    } => "The components of {node} are those of baseline {generation}: it takes part from now on."
-    cause: "It joined with others, or before they could be looked at.",
-    remedy: "Nothing to do.";
+    } => "Node {node} matches baseline {generation} and can now run groups."
+    cause: "The node joined with different components, or before its components had been scanned.",
+    remedy: "No action is needed.";
 
     21020 ResolutionBroken "RESOLUTION_BROKEN" Error {
-        /// what stands on it
+        /// the program or library that cannot be loaded
         subject: String,
-        /// what is wrong
+        /// the unresolved dependency
         problem: String,
-        /// which resources this node is not ready for because of it
+        /// the resources that this node is not ready to run as a result
         resources: String,
-    } => "{subject} cannot be started on this node: {problem} Not given to this node: {resources}. What runs is left \
-          alone."
-    cause: "The files that it stands on do not fit each other: a library or a symbol is missing. Nothing was run to \
-            find that out.",
-    remedy: "`steadfast component scan` lists what is missing. Install what the baseline names.";
+    } => "{subject} cannot be started on this node: {problem} These resources are not placed on this node: \
+          {resources}. Running resources are not affected."
+    cause: "Its dependencies are incompatible with each other: a library or a symbol is missing. This was detected \
+            without executing any of the files.",
+    remedy: "`steadfast component scan` lists what is missing. Install the versions recorded in the baseline.";
 
     21022 NobodyElseReady "NOBODY_ELSE_READY" Error {
         /// the group
         group: String,
-        /// where it is
+        /// the current owners
         owners: String,
-        /// who may have it besides
+        /// the other possible owners
         others: String,
-        /// what becomes of it if that is lost
+        /// what happens to the group if its owner is lost
         outcome: String,
-    } => "No other node is ready for group {group}, which {owners} has: not {others}. If it is lost there, {outcome}."
-    cause: "What it stands on is not what was validated, on every node that could take over. Most often the same \
-            installer ran on all of them.",
-    remedy: "`steadfast component diff` says what differs on each. Put the validated files back on one of them first, \
-             or, if what is there is right, `steadfast baseline capture`.";
+    } => "No other node is ready to take over group {group} (owned by {owners}; not ready: {others}). If the owner is \
+          lost, {outcome}."
+    cause: "On every node that could take over, a component that the group depends on differs from the baseline. \
+            Usually the same installer was run on all of them.",
+    remedy: "`steadfast component diff` shows the differences on each node. Restore the validated files on at least \
+             one of these nodes first. If the current files are correct, run `steadfast baseline capture` instead.";
 
     21030 InstallationRefused "INSTALLATION_REFUSED" Warning {
-        /// who wanted to install it
+        /// the installer
         installer: String,
         /// the packages
         packages: String,
-        /// why, of each
+        /// why each package was refused
         reasons: String,
-    } => "{installer} was kept from installing {packages} on this node: {reasons}. Nothing was changed."
-    cause: "An installer was about to put something older over what was validated, or something that is below its \
-            floor or was taken back. That breaks nothing at that moment, and the next failover.",
-    remedy: "If it is a mistake, nothing to do. If it is meant for this node alone: `steadfast guard allow \
-             PACKAGE=VERSION --reason WHY`. If it is meant for the cluster: `steadfast baseline rollback`, or install \
-             it so and `steadfast baseline capture`.";
+    } => "The guard prevented {installer} from installing {packages} on this node: {reasons}. Nothing was changed."
+    cause: "An installer tried to install a version that is older than the validated one, is below its floor, or was \
+            withdrawn. Such a change has no immediate effect, but breaks the next failover.",
+    remedy: "If the installation was a mistake, no action is needed. To permit it on this node only, run `steadfast \
+             guard allow PACKAGE=VERSION --reason WHY`. To change the whole cluster, run `steadfast baseline \
+             rollback`, or permit and install the package and then run `steadfast baseline capture`.";
 
     21031 InstallationAllowed "INSTALLATION_ALLOWED" Warning {
-        /// the package, with its version where only that one is meant
+        /// the package, and its version if the permit is limited to one
         package: String,
-        /// until when
+        /// when the permit expires
         until: String,
-        /// who said so
+        /// the user who granted the permit
         by: String,
-        /// why
+        /// the reason given
         reason: String,
-    } => "{by} lets {package} be installed on this node until {until}, whatever was validated: {reason}."
-    cause: "Somebody ran `steadfast guard allow`.",
-    remedy: "Nothing, if it was meant. What it brings is still held against the baseline: `steadfast component diff`.";
+    } => "{by} allowed {package} to be installed on this node until {until}, regardless of the baseline. Reason: \
+          {reason}."
+    cause: "`steadfast guard allow` was run.",
+    remedy: "No action is needed if this was intended. The installed files are still compared with the baseline; \
+             `steadfast component diff` shows the result.";
 
     21032 InstallationLetThrough "INSTALLATION_LET_THROUGH" Warning {
-        /// who installed it
+        /// the installer
         installer: String,
         /// the packages
         packages: String,
-        /// who had allowed it, and why
+        /// the user who granted the permit, and the reason
         by: String,
-    } => "{installer} installs {packages} on this node, which is older than what was validated. Allowed by {by}."
-    cause: "The guard would have refused it, and somebody had let it through.",
-    remedy: "When it is installed: `steadfast component diff` says what this node is not ready for.";
+    } => "{installer} is installing {packages} on this node, which is older than the validated version. Allowed by \
+          {by}."
+    cause: "The guard would have refused the installation, but an administrator had allowed it.",
+    remedy: "After the installation, `steadfast component diff` shows which resources this node is not ready to run.";
 
     21033 GuardBlind "GUARD_BLIND" Error {
-        /// what is wrong
+        /// the error
         problem: String,
-    } => "The guard of this node has nothing to go by: {problem}"
-    cause: "Its file cannot be written. Package managers go on, and nothing keeps them from installing something \
-            older; what they install is found afterwards.",
-    remedy: "Make room or mend the disk of `data_dir`; the daemon tries again by itself. `steadfast guard status` says \
-             what it has.";
+    } => "The guard on this node has no up-to-date policy: {problem}"
+    cause: "The guard's policy file cannot be written. Package managers keep working, but nothing prevents them from \
+            installing older versions. Such changes are detected only afterwards.",
+    remedy: "Free space on the disk of `data_dir`, or repair the disk. The daemon retries automatically. `steadfast \
+             guard status` shows the guard's current policy.";
 
     21040 RolloutBegun "ROLLOUT_BEGUN" Information {
-        /// its number
+        /// the rollout number
         rollout: u64,
-        /// what it is for
+        /// the purpose of the rollout
         purpose: String,
-        /// which nodes, in their order
+        /// the nodes, in rollout order
         nodes: String,
-        /// who wanted it
+        /// the user who started the rollout
         by: String,
-    } => "Rollout {rollout} ({purpose}) was begun by {by}: {nodes}, one after the other."
-    cause: "Somebody ran `steadfast repair`, `steadfast rollout start`, `steadfast bundle install` or \
-            `steadfast baseline rollback`.",
-    remedy: "Nothing to do. `steadfast rollout status` follows it.";
+    } => "Rollout {rollout} ({purpose}) was started by {by}. Nodes, in order: {nodes}."
+    cause: "`steadfast repair`, `steadfast rollout start`, `steadfast bundle install` or `steadfast baseline rollback` \
+            was run.",
+    remedy: "No action is needed. `steadfast rollout status` shows the progress.";
 
     21041 RolloutNodeBegins "ROLLOUT_NODE_BEGINS" Information {
-        /// its number
+        /// the rollout number
         rollout: u64,
         /// the node
         node: String,
-    } => "Rollout {rollout} comes to {node}: what runs there moves away, and comes back to it when it is proven."
-    cause: "All other nodes are there, and nobody installs anything on this one.",
-    remedy: "Nothing to do.";
+    } => "Rollout {rollout} has started on {node}. Its groups are moved away, and return after the node is verified."
+    cause: "All other nodes are up, and no installation is in progress on this node.",
+    remedy: "No action is needed.";
 
     21042 RolloutNodeDone "ROLLOUT_NODE_DONE" Information {
-        /// its number
+        /// the rollout number
         rollout: u64,
         /// the node
         node: String,
-    } => "Rollout {rollout} is through with {node}: its components are as they should be, and what stands on them starts."
-    cause: "Its files were put in place, read again, and tried.",
-    remedy: "Nothing to do.";
+    } => "Rollout {rollout} has completed on {node}: the components are correct, and the resources that depend on them \
+          can start."
+    cause: "The files were installed, scanned again and tested.",
+    remedy: "No action is needed.";
 
     21043 RolloutNodeFailed "ROLLOUT_NODE_FAILED" Error {
-        /// its number
+        /// the rollout number
         rollout: u64,
         /// the node
         node: String,
-        /// at what
+        /// the stage that failed
         stage: String,
-        /// why
+        /// the error
         reason: String,
-    } => "Rollout {rollout} stopped: {node} failed at {stage}: {reason}"
-    cause: "As the event says. No other node was touched. If the rollout brings something new, this node gets back what \
-            it had.",
-    remedy: "Mend what it names, then `steadfast rollout resume`: the same node is tried again. Or `steadfast rollout \
-             abort`.";
+    } => "Rollout {rollout} stopped, because {node} failed at stage {stage}: {reason}"
+    cause: "The message gives the cause. The rollout did not proceed to any other node. If it installs new versions, \
+            the failed node is restored to its previous versions.",
+    remedy: "Fix the problem, then run `steadfast rollout resume` to retry the same node. To cancel the rollout, run \
+             `steadfast rollout abort`.";
 
     21044 RolloutEnded "ROLLOUT_ENDED" Information {
-        /// its number
+        /// the rollout number
         rollout: u64,
-        /// what it was for
+        /// the purpose of the rollout
         purpose: String,
-        /// how it ended
+        /// `finished` or `aborted`
         outcome: String,
-    } => "Rollout {rollout} ({purpose}) is over: {outcome}."
-    cause: "Every node has it, or somebody ended it.",
-    remedy: "Nothing to do. After an abort `steadfast repair` brings nodes that had it already back to the baseline.";
+    } => "Rollout {rollout} ({purpose}) has ended: {outcome}."
+    cause: "The rollout completed on every node, or an administrator aborted it.",
+    remedy: "No action is needed. After an abort, `steadfast repair` returns the nodes that were already updated to \
+             the baseline.";
 
     21045 RolloutControlled "ROLLOUT_CONTROLLED" Information {
-        /// its number
+        /// the rollout number
         rollout: u64,
-        /// what was done to it
+        /// the action
         what: String,
-        /// by whom
+        /// the user who requested the action
         by: String,
     } => "Rollout {rollout} was {what} by {by}."
-    cause: "Somebody ran `steadfast rollout pause`, `resume` or `abort`.",
-    remedy: "Nothing to do.";
+    cause: "`steadfast rollout pause`, `resume` or `abort` was run.",
+    remedy: "No action is needed.";
 
     21046 ComponentsNotKept "COMPONENTS_NOT_KEPT" Warning {
-        /// what could not be kept, and why
+        /// the files that could not be stored, and why
         problem: String,
-    } => "What was validated cannot be kept here: {problem}"
-    cause: "Every node keeps a copy of the files that were validated, so that a repair needs nobody else. The disk of \
-            `data_dir` is nearly full, or no node has such a file any more.",
-    remedy: "Make room for `data_dir`; or install the package of the file again on one node. The daemon tries again by \
-             itself.";
+    } => "This node cannot store copies of the validated components: {problem}"
+    cause: "Every node stores a copy of the validated files, so that a repair does not depend on other nodes. The disk \
+            of `data_dir` is nearly full, or no node has the file any more.",
+    remedy: "Free space on the disk of `data_dir`, or reinstall the file's package on one node. The daemon retries \
+             automatically.";
 }

@@ -1,66 +1,68 @@
-//! Changes of the configuration. Own ids 20600 to 20699.
+//! Events about the cluster configuration, notifications, health checks and attributes. Ids 20600 to 20699.
 
 catalogue! {
     20601 ConfigurationApplied "CONFIGURATION_APPLIED" Information {
-        /// who asked
+        /// the user who applied the configuration
         by: String,
-        /// what it changed
+        /// a summary of the changes
         summary: String,
-    } => "The declaration was changed by {by}: {summary}."
-    cause: "`steadfast apply` was run, or its equivalent over the API.",
-    remedy: "Nothing is wrong. `steadfast export` prints the declaration; applying an older file undoes it.";
+    } => "The cluster configuration was changed by {by}: {summary}."
+    cause: "`steadfast apply` was run, or the equivalent API request was made.",
+    remedy: "No action is needed. `steadfast export` prints the cluster configuration. To undo the change, apply an \
+             earlier file.";
 
     20602 ConfigurationRefused "CONFIGURATION_REFUSED" Warning {
-        /// who asked
+        /// the user who submitted the configuration
         by: String,
-        /// why
+        /// why the configuration was rejected
         problem: String,
-    } => "A declaration by {by} was refused, and nothing was changed: {problem}"
-    cause: "The file has errors, names another cluster, or was made for a state that has changed since.",
-    remedy: "The command that was refused printed every error with its line. Correct them and look at the \
-             result first: `steadfast apply -f FILE --dry-run`.";
+    } => "A cluster configuration submitted by {by} was rejected, and nothing was changed: {problem}"
+    cause: "The file has errors, names another cluster, or is based on a cluster state that has since changed.",
+    remedy: "The rejected command printed every error with its line number. Correct the errors, and preview the result \
+             with `steadfast apply -f FILE --dry-run`.";
 
     20603 NotificationFailed "NOTIFICATION_FAILED" Warning {
-        /// the name of the `[[notify]]`
+        /// the name of the `[[notify]]` section
         recipient: String,
-        /// why
+        /// the error
         problem: String,
     } => "A notification for {recipient} was not delivered: {problem}."
-    cause: "Its command, sendmail or curl has failed on this node, or more events came than it could take. A delivery \
-            is tried six times in about 13 minutes.",
-    remedy: "Mend the cause, and try it with `steadfast notify test NAME`. `steadfast events` has every event.";
+    cause: "The recipient's command, sendmail or curl failed on this node, or events arrived faster than they could be \
+            delivered. Each delivery is attempted six times over about 13 minutes.",
+    remedy: "Fix the cause, then test with `steadfast notify test NAME`. `steadfast events` still lists every event.";
 
     20604 NotificationTest "NOTIFICATION_TEST" Information {
-        /// who asked
+        /// the user who requested the test
         by: String,
-    } => "This is a test of notifications by {by}."
-    cause: "`steadfast notify test` was run, or its button in the console was pressed.",
-    remedy: "Nothing is wrong. `steadfast export` shows who is notified of which events.";
+    } => "This is a test notification, requested by {by}."
+    cause: "`steadfast notify test` was run, or a test was sent from the web console.",
+    remedy: "No action is needed. `steadfast export` shows which recipients are notified of which events.";
 
     20605 NodeCheckFailed "NODE_CHECK_FAILED" Warning {
-        /// the name of the `[[check]]`
+        /// the name of the `[[check]]` section
         check: String,
-        /// why
+        /// the error
         problem: String,
-    } => "The check {check} fails on this node: {problem}."
-    cause: "Its command has failed as often in a row as `fall` says. Rules that ask for it may move groups away.",
-    remedy: "Run its command by hand on this node. `steadfast explain GROUP` shows the effect on a group.";
+    } => "Health check {check} is failing on this node: {problem}."
+    cause: "The check's command failed `fall` times in a row. Rules that refer to the check may move groups off this \
+            node.",
+    remedy: "Run the check's command manually on this node. `steadfast explain GROUP` shows the effect on a group.";
 
     20606 NodeCheckRecovered "NODE_CHECK_RECOVERED" Information {
-        /// the name of the `[[check]]`
+        /// the name of the `[[check]]` section
         check: String,
-    } => "The check {check} succeeds again on this node."
-    cause: "Its command has succeeded as often in a row as `rise` says.",
-    remedy: "Nothing is wrong. `steadfast plan` shows whether a group returns.";
+    } => "Health check {check} is passing again on this node."
+    cause: "The check's command succeeded `rise` times in a row.",
+    remedy: "No action is needed. `steadfast plan` shows whether a group moves back.";
 
     20607 AttributeChanged "ATTRIBUTE_CHANGED" Information {
-        /// its name
+        /// the name of the attribute
         attribute: String,
-        /// the node, or the cluster
+        /// the node or cluster that the attribute belongs to
         holder: String,
-        /// who asked
+        /// the user who made the change
         by: String,
-    } => "The attribute {attribute} of {holder} was changed by {by}."
-    cause: "`steadfast attribute set` or `unset` was run. Rules that ask for it may move groups.",
-    remedy: "Nothing is wrong. `steadfast attribute list` shows the present values.";
+    } => "Attribute {attribute} of {holder} was changed by {by}."
+    cause: "`steadfast attribute set` or `unset` was run. Rules that refer to the attribute may move groups.",
+    remedy: "No action is needed. `steadfast attribute list` shows the current values.";
 }

@@ -1,90 +1,91 @@
-//! The cluster database and the disk beneath it. Own ids 20300 to 20399.
+//! Events about the cluster database and its disk. Native ids 20300 to 20399.
 
 use model::NodeName;
 
 catalogue! {
     1057 DatabaseUnreadable "DATABASE_UNREADABLE" Critical {
-        /// the file
+        /// the path of the database file
         path: String,
-        /// what is wrong with it
+        /// the error
         problem: String,
-    } => "The cluster database in {path} cannot be used: {problem}. It is left as it is."
-    cause: "The file was cut, altered or is missing a part: a failing disk, a copy that was interrupted, \
-            or somebody's hand. The daemon answers, but this node takes no part in the cluster.",
-    remedy: "The other nodes have the same data. On one of them run `steadfast node evict NAME` for this \
-             node; here, stop the daemon, move the `data_dir` away (keep it), start the daemon and run \
-             `steadfast join` with a token from `steadfast token create`. If this is the only node, put \
-             the file back from a backup.";
+    } => "The cluster database in {path} cannot be used: {problem}. The file was not modified."
+    cause: "The file is truncated, corrupt or incomplete because of a failing disk, an interrupted copy or a manual \
+            change. The daemon responds to requests, but this node does not participate in the cluster.",
+    remedy: "The other nodes have the same data. On one of them, run `steadfast node evict NAME` for this node. Then, \
+             on this node, stop the daemon, move `data_dir` aside (do not delete it), start the daemon, and run \
+             `steadfast join` with a token from `steadfast token create`. If this is the only node, restore the file \
+             from a backup.";
 
     20301 DatabaseForeign "DATABASE_FOREIGN" Critical {
-        /// the file
+        /// the path of the database file
         path: String,
-        /// what it is instead
+        /// what the file contains instead
         problem: String,
-    } => "The file {path} is not this node's cluster database: {problem}. It is left as it is."
-    cause: "A copy or a restored backup went to the wrong node, or another program's file lies there.",
-    remedy: "Stop the daemon and put this node's own files back into its `data_dir`. If they are lost: \
-             `steadfast node evict NAME` on another node, move the `data_dir` away, start, and join again.";
+    } => "The file {path} is not this node's cluster database: {problem}. The file was not modified."
+    cause: "A copy or a backup was restored to the wrong node, or the file belongs to another program.",
+    remedy: "Stop the daemon and restore this node's own files to its `data_dir`. If they are lost, run `steadfast \
+             node evict NAME` on another node, move `data_dir` aside, start the daemon, and join again.";
 
     20302 DatabaseTooNew "DATABASE_TOO_NEW" Critical {
-        /// the file
+        /// the path of the database file
         path: String,
-        /// the version found
+        /// the document version of the file
         found: u32,
-        /// the newest version that this software reads
+        /// the newest document version that this software can read
         supported: u32,
-    } => "{path} was written by a newer version (document version {found}, this software reads up to {supported})."
-    cause: "The software of this node was replaced by an older version.",
-    remedy: "Install the newer version again and start it with `systemctl restart steadfast`. Nothing was \
-             changed or lost.";
+    } => "{path} was written by a newer version of Steadfast (document version {found}; this version reads up to \
+          {supported})."
+    cause: "The software on this node was downgraded.",
+    remedy: "Reinstall the newer version and run `systemctl restart steadfast`. No data was changed or lost.";
 
     1021 DiskNearlyFull "DISK_NEARLY_FULL" Error {
-        /// the folder
+        /// the directory
         path: String,
-        /// free space, in mebibytes
+        /// the free space in MiB
         free_mib: u64,
-        /// space below which the database may stop, in mebibytes
+        /// the free space in MiB below which the database may stop
         needed_mib: u64,
     } => "The disk of {path} is nearly full: {free_mib} MiB are free, {needed_mib} MiB are needed."
-    cause: "Something fills the file system that holds the cluster database. When it is full, this node \
-            can acknowledge no change.",
-    remedy: "Make space now: `du -xh --max-depth=2 /var | sort -h | tail` shows what is large.";
+    cause: "The file system that holds the cluster database is filling up. Once it is full, this node cannot \
+            acknowledge changes.",
+    remedy: "Free disk space now. `du -xh --max-depth=2 /var | sort -h | tail` lists the largest directories.";
 
     1080 DatabaseStopped "DATABASE_STOPPED" Critical {
-        /// the folder
+        /// the directory
         path: String,
-        /// what went wrong
+        /// the error
         problem: String,
     } => "The cluster database in {path} could not be written and has stopped: {problem}."
-    cause: "The disk is full, fails, or became read-only. Nothing that was not on disk has been \
-            acknowledged. The other nodes go on; this one tries again by itself.",
-    remedy: "Look with `df -h` for a full disk and with `dmesg | tail` for a failing one. Once there is \
-             space, DATABASE_RESUMED follows by itself. A failing disk must be replaced.";
+    cause: "The disk is full, is failing, or became read-only. Only changes that reached the disk were acknowledged. \
+            The other nodes continue, and this node retries automatically.",
+    remedy: "Check for a full disk with `df -h` and for disk errors with `dmesg | tail`. Once space is available, the \
+             database resumes automatically and logs DATABASE_RESUMED. Replace a failing disk.";
 
     20303 DiskSpaceBack "DISK_SPACE_BACK" Information {
-        /// the folder
+        /// the directory
         path: String,
-        /// free space, in mebibytes
+        /// the free space in MiB
         free_mib: u64,
-    } => "The disk of {path} has space again: {free_mib} MiB are free."
-    cause: "Space was made.",
-    remedy: "Nothing is wrong. Find out what filled it before it does so again.";
+    } => "The disk of {path} has enough space again: {free_mib} MiB are free."
+    cause: "Disk space was freed.",
+    remedy: "No immediate action is needed. Find out what filled the disk, so that it does not happen again.";
 
     20304 DatabaseResumed "DATABASE_RESUMED" Information {
-        /// the folder
+        /// the directory
         path: String,
-    } => "The cluster database in {path} can be written again and takes part."
-    cause: "The reason for which it had stopped is gone.",
-    remedy: "Nothing is wrong. `steadfast status` shows whether this node has caught up.";
+    } => "The cluster database in {path} is writable again and has resumed."
+    cause: "The fault that stopped the database has cleared.",
+    remedy: "No action is needed. `steadfast status` shows whether this node has caught up.";
 
     20305 AcknowledgedChangesLost "ACKNOWLEDGED_CHANGES_LOST" Error {
         /// the node
         node: NodeName,
-    } => "Node {node} has lost changes of the cluster database that it had acknowledged."
-    cause: "Its data directory was restored from a backup, or its disk reported changes as written and lost them \
-            when the power failed. A leader sends the node what it lacks. Until then the node elects only \
-            members that have the changes.",
-    remedy: "If `steadfast status` shows no quorum, start the members that are down: one of them has the changes. \
-             If all that have them are lost for good, reboot {node}, which gives the changes up. If nobody restored \
-             a backup, replace the disk, or switch off its write cache: the next changes may be lost everywhere.";
+    } => "Node {node} has lost cluster database changes that it had acknowledged."
+    cause: "The node's data directory was restored from a backup, or its disk reported writes as complete and lost \
+            them in a power failure. A leader sends the node the missing changes. Until then, the node votes only for \
+            members that have them.",
+    remedy: "If `steadfast status` shows no quorum, start the members that are down: one of them has the changes. If \
+             all members that have them are permanently lost, reboot {node}, which discards the changes. If no backup \
+             was restored, replace the disk or disable its write cache; otherwise future changes may be lost on all \
+             nodes.";
 }

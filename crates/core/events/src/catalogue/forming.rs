@@ -1,193 +1,192 @@
-//! Forming a cluster and joining one. Own ids 20100 to 20199.
+//! Events about forming and joining a cluster. Native ids 20100 to 20199.
 
 use model::{ClusterId, ClusterName, Endpoint, NodeId, NodeName, Timestamp, TokenId};
 
 catalogue! {
     1009 NeitherJoinNorForm "NEITHER_JOIN_NOR_FORM" Error {
-        /// what stands in the way
+        /// the obstacle
         cause: String,
-        /// what to do next
+        /// the next step
         next: String,
     } => "This node can neither join nor form a cluster: {cause}. Next: {next}"
-    cause: "The node belongs to no cluster yet, or it belongs to one and cannot take its part in it: \
-            its peers do not answer, its files cannot be read, or its identity is refused. The message \
-            names which. The daemon goes on trying and answering.",
-    remedy: "Do what the message names under `Next`. `steadfast status` shows what this node knows of \
-             its peers; `steadfast events` shows what led to this.";
+    cause: "The node does not belong to a cluster yet, or it is a member that cannot participate because its peers do \
+            not respond, its files cannot be read, or its identity is rejected. The message states which. The daemon \
+            keeps retrying and responds to requests.",
+    remedy: "Follow the step after `Next` in the message. `steadfast status` shows this node's view of its peers, and \
+             `steadfast events` shows the preceding events.";
 
     20101 ClusterFormed "CLUSTER_FORMED" Information {
-        /// the cluster's name
+        /// the cluster name
         cluster: ClusterName,
-        /// the cluster's identity
+        /// the cluster ID
         cluster_id: ClusterId,
         /// the first node
         node: NodeName,
-        /// who asked
+        /// the user who formed the cluster
         by: String,
     } => "Cluster {cluster} ({cluster_id}) was formed on node {node} by {by}."
     cause: "`steadfast init` was run.",
-    remedy: "Nothing is wrong. Add nodes with `steadfast token create`, then `steadfast join` on each.";
+    remedy: "No action is needed. To add a node, run `steadfast token create`, then `steadfast join` on the new node.";
 
     1092 FormFailed "FORM_FAILED" Critical {
-        /// the name of the cluster that was to be
+        /// the requested cluster name
         cluster: ClusterName,
-        /// what went wrong
+        /// the error
         problem: String,
     } => "Cluster {cluster} could not be formed: {problem}."
-    cause: "The files of a new cluster could not be written, or the database could not be started.",
-    remedy: "Remove what the message names, then run `steadfast init` again. Nothing was formed.";
+    cause: "The files of the new cluster could not be written, or the cluster database could not be started.",
+    remedy: "No cluster was formed. Fix the problem in the message, then run `steadfast init` again.";
 
     20102 NodeAdmitted "NODE_ADMITTED" Information {
         /// the new node
         node: NodeName,
-        /// its number, never given twice
+        /// the node ID, which is never reused
         node_id: NodeId,
-        /// where it serves
+        /// the node's addresses
         endpoints: Vec<Endpoint>,
-        /// the join token it showed
+        /// the join token that the node presented
         token: TokenId,
-    } => "Node {node} (number {node_id}, at {endpoints}) was admitted with token {token}."
-    cause: "A node showed a valid join token, and the cluster has given it a number and a certificate.",
-    remedy: "Nothing is wrong. NODE_JOINED follows when the node has its copy of the database. If it \
-             does not follow, run the same `steadfast join` again on the new node: the token is not \
-             used up before.";
+    } => "Node {node} (ID {node_id}, at {endpoints}) was admitted with token {token}."
+    cause: "A node presented a valid join token, and the cluster issued it a node ID and a certificate.",
+    remedy: "No action is needed. NODE_JOINED follows when the node has replicated the cluster database. If it does \
+             not, run the same `steadfast join` command again on the new node: the token is not consumed until then.";
 
     20103 NodeJoined "NODE_JOINED" Information {
         /// the node
         node: NodeName,
-    } => "Node {node} is a full member; its join token is used up."
-    cause: "The node has its copy of the cluster database and has confirmed it.",
-    remedy: "Nothing is wrong. `steadfast node list` shows it.";
+    } => "Node {node} is now a full member; its join token has been consumed."
+    cause: "The node has confirmed that it has replicated the cluster database.",
+    remedy: "No action is needed. `steadfast node list` shows the new node.";
 
     1070 JoinFailed "JOIN_FAILED" Error {
-        /// the member that was asked
+        /// the address of the member that was contacted
         address: Endpoint,
-        /// what went wrong
+        /// the error
         problem: String,
     } => "This node could not join the cluster at {address}: {problem}"
-    cause: "The member at that address could not be reached, did not prove to be of the token's cluster, \
-            or refused.",
-    remedy: "Remove what the message names and run `steadfast join` again. A join that failed leaves the \
-             token as good as it was.";
+    cause: "The member at that address was unreachable, could not prove that it belongs to the token's cluster, or \
+            rejected the request.",
+    remedy: "Fix the problem in the message, then run `steadfast join` again. A failed join does not consume the \
+             token.";
 
     20110 JoinTokenUsed "JOIN_TOKEN_USED" Warning {
-        /// the node that asked to join
+        /// the node that tried to join
         node: NodeName,
-        /// the token
+        /// the token ID
         token: TokenId,
-        /// the node that used it up
+        /// the node that consumed the token
         by: NodeName,
-        /// when it was used up
+        /// when the token was consumed
         at: Timestamp,
-    } => "Node {node} was not admitted: token {token} was used by node {by} at {at}."
-    cause: "A join token admits one node, once. Somebody used an old command line again, or the token \
-            was seen by somebody else.",
-    remedy: "Make another with `steadfast token create`. If you do not know the node, find out who had \
-             the token; it is worthless now.";
+    } => "Node {node} was not admitted: token {token} was already used by node {by} at {at}."
+    cause: "A join token admits one node, once. An old join command was run again, or the token was disclosed.",
+    remedy: "Create a new token with `steadfast token create`. If you do not recognize the node, find out who had \
+             access to the token. The token is no longer valid.";
 
     20111 JoinTokenExpired "JOIN_TOKEN_EXPIRED" Warning {
-        /// the node that asked to join
+        /// the node that tried to join
         node: NodeName,
-        /// the token
+        /// the token ID
         token: TokenId,
-        /// when it expired
+        /// when the token expired
         at: Timestamp,
     } => "Node {node} was not admitted: token {token} expired at {at}."
-    cause: "The token was not used within its time, or the clock of the member that was asked is ahead.",
-    remedy: "Make another with `steadfast token create`; `--ttl 4h` gives it longer. If it expired too \
-             early, compare the clocks with `date` on both nodes.";
+    cause: "The token was not used within its lifetime, or the clock of the contacted member is ahead.",
+    remedy: "Create a new token with `steadfast token create`; add `--ttl 4h` for a longer lifetime. If the token \
+             expired too early, compare the clocks with `date` on both nodes.";
 
     20112 JoinTokenUnknown "JOIN_TOKEN_UNKNOWN" Warning {
-        /// the node that asked to join
+        /// the node that tried to join
         node: NodeName,
-        /// the token
+        /// the token ID
         token: TokenId,
-    } => "Node {node} was not admitted: the cluster knows no token {token}."
-    cause: "The token is so old that it was forgotten, or it was made up.",
-    remedy: "Make another with `steadfast token create`. Many of these from a node you do not know mean \
-             that somebody is guessing, which is hopeless (a token holds 128 random bits), but worth a look.";
+    } => "Node {node} was not admitted: token {token} is unknown to the cluster."
+    cause: "The token is so old that its record was deleted, or it was forged.",
+    remedy: "Create a new token with `steadfast token create`. Many such events from an unknown node indicate a \
+             guessing attack. It is not feasible (a token has 128 random bits), but should be investigated.";
 
     20113 JoinTokenAltered "JOIN_TOKEN_ALTERED" Warning {
-        /// the node that asked to join
+        /// the node that tried to join
         node: NodeName,
-        /// the token
+        /// the token ID
         token: TokenId,
     } => "Node {node} was not admitted: the secret of token {token} does not match."
-    cause: "Somebody showed a token with a known number and another secret: it was altered on purpose, as \
-            a slip of the keyboard is noticed before it is sent.",
-    remedy: "If it was you, copy the token again or make another with `steadfast token create`. If not, \
-             find out who runs that node.";
+    cause: "A client presented a known token ID with the wrong secret. The token was altered deliberately, because \
+            typing errors are detected before a token is sent.",
+    remedy: "If the attempt was yours, copy the token again or create a new one with `steadfast token create`. \
+             Otherwise find out who operates that node.";
 
     20114 JoinTokenForeign "JOIN_TOKEN_FOREIGN" Error {
-        /// the member that was asked
+        /// the address of the member that was contacted
         address: Endpoint,
-        /// the token
+        /// the token ID
         token: TokenId,
-    } => "This node did not join: {address} is not of the cluster that made token {token}."
-    cause: "The address and the token belong to different clusters, or something between them pretends \
-            to be a member. The token's secret was not sent.",
-    remedy: "Run `steadfast token create` on the cluster that this node shall join, and use the whole \
-             `join` line that it prints, address and token together.";
+    } => "This node did not join: {address} does not belong to the cluster that issued token {token}."
+    cause: "The address and the token belong to different clusters, or another host is impersonating a member. The \
+            token's secret was not sent.",
+    remedy: "Run `steadfast token create` on the cluster that this node should join, and use the complete `join` \
+             command that it prints, including the address and the token.";
 
     20115 JoinTokenDamaged "JOIN_TOKEN_DAMAGED" Warning {
-        /// what is wrong with it
+        /// why the token is invalid
         problem: String,
     } => "This node did not join: {problem}"
-    cause: "The text given as a token was cut, mistyped, or is no token at all.",
-    remedy: "Copy the whole token again: it begins with sfj1_ and has no spaces. A new one comes from \
+    cause: "The token was truncated or mistyped, or the value is not a join token.",
+    remedy: "Copy the complete token again: it begins with sfj1_ and contains no spaces. To create a new token, run \
              `steadfast token create`.";
 
     20116 JoinTokenBound "JOIN_TOKEN_BOUND" Warning {
-        /// the node that asked to join
+        /// the node that tried to join
         node: NodeName,
-        /// the token
+        /// the token ID
         token: TokenId,
-        /// the only node that may use it
+        /// the only node that may use the token
         bound: NodeName,
-    } => "Node {node} was not admitted: token {token} is for node {bound} alone."
-    cause: "The token was made for another node, or another node began to join with it.",
-    remedy: "Make one for this node with `steadfast token create --node NAME`, or correct `node` in its \
+    } => "Node {node} was not admitted: token {token} is valid only for node {bound}."
+    cause: "The token was created for another node, or another node has already started to join with it.",
+    remedy: "Create a token for this node with `steadfast token create --node NAME`, or correct `node` in its \
              steadfast.toml.";
 
     20117 JoinNameTaken "JOIN_NAME_TAKEN" Warning {
-        /// the name
+        /// the node name
         node: NodeName,
-    } => "A node that calls itself {node} was not admitted: a member has this name."
-    cause: "Two nodes have one name: the configuration was copied, or the old machine of that name was \
-            replaced without being evicted.",
-    remedy: "Give the new node another name (`node` in its steadfast.toml). If it replaces a dead one, \
-             run `steadfast node evict NAME` first.";
+    } => "A new node named {node} was not admitted: a member already has this name."
+    cause: "Two nodes have the same name. The node configuration was copied, or the previous machine with that name \
+            was replaced without being evicted.",
+    remedy: "Give the new node another name (`node` in its steadfast.toml). If it replaces a failed node, run \
+             `steadfast node evict NAME` first.";
 
     20118 JoinAddressTaken "JOIN_ADDRESS_TAKEN" Warning {
-        /// the node that asked to join
+        /// the node that tried to join
         node: NodeName,
-        /// the address
+        /// the conflicting address
         endpoint: Endpoint,
-        /// the member that has it
+        /// the member that has the address
         holder: NodeName,
     } => "Node {node} was not admitted: {endpoint} is the address of node {holder}."
-    cause: "The configuration was copied from that member, or its address was given to the new machine.",
-    remedy: "Correct `listen` and `networks` in the new node's steadfast.toml. If the old node is gone \
-             for good, run `steadfast node evict NAME` first.";
+    cause: "The node configuration was copied from that member, or the member's address was assigned to the new \
+            machine.",
+    remedy: "Correct `listen` and `networks` in the new node's steadfast.toml. If the old node is permanently gone, \
+             run `steadfast node evict NAME` first.";
 
     20119 JoinUnreachable "JOIN_UNREACHABLE" Warning {
-        /// the node that asked to join
+        /// the node that tried to join
         node: NodeName,
-        /// each of its addresses, with what happened there
+        /// each address of the node, with the result of the connection attempt
         tried: String,
     } => "Node {node} was not admitted: the cluster cannot reach it. Tried: {tried}"
-    cause: "The node can call the cluster, but not the reverse: a firewall, an address that is not the \
-            node's own, or another program at its port.",
-    remedy: "Check `listen` and `networks` in the new node's steadfast.toml and the firewall for that \
-             port (TCP and UDP), then run `steadfast join` again.";
+    cause: "The node can connect to the cluster, but the cluster cannot connect to the node. A firewall blocks the \
+            port, the configured address is not the node's own, or another program uses the port.",
+    remedy: "Check `listen` and `networks` in the new node's steadfast.toml and the firewall rules for that port (TCP \
+             and UDP), then run `steadfast join` again.";
 
     20120 JoinMalformed "JOIN_MALFORMED" Warning {
-        /// the address it came from
+        /// the source address
         from: String,
-        /// what is wrong with it
+        /// why the request is invalid
         problem: String,
     } => "A join request from {from} was refused: {problem}"
-    cause: "The request is not one that this version can read: something else speaks to this port, or \
-            the other side is much newer.",
-    remedy: "If a node was to join from there, compare `steadfast --version` on both sides.";
+    cause: "This version cannot parse the request. Another program connected to this port, or the joining node runs a \
+            much newer version.",
+    remedy: "If a node was meant to join from that address, compare `steadfast --version` on both sides.";
 }

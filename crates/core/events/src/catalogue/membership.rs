@@ -1,4 +1,4 @@
-//! Members, their reachability, and leaders. Own ids 20200 to 20299.
+//! Events about membership, quorum and leadership. Native ids 20200 to 20299.
 
 use model::stored::SoftwareVersion;
 use model::{ClusterName, Endpoint, Incarnation, NodeName};
@@ -7,183 +7,189 @@ catalogue! {
     1135 NodeDown "NODE_DOWN" Critical {
         /// the node
         node: NodeName,
-        /// how it was noticed
+        /// how the loss was detected
         reason: String,
     } => "Node {node} was removed from the active membership: {reason}."
-    cause: "The node was stopped, has crashed, hangs, or cannot be reached on any network.",
-    remedy: "Look whether the machine runs and whether `steadfast status` answers on it. If it does, the \
-             network between is the fault: `steadfast status` shows each network. If it will never come \
-             back, run `steadfast node evict NAME`.";
+    cause: "The node was stopped, has crashed, hangs, or is unreachable on all networks.",
+    remedy: "Check whether the machine is running and whether `steadfast status` responds on it. If it does, the fault \
+             is in the network; `steadfast status` shows the state of each network. If the node is permanently lost, \
+             run `steadfast node evict NAME`.";
 
     20201 NodeUp "NODE_UP" Information {
         /// the node
         node: NodeName,
     } => "Node {node} is back in the active membership."
-    cause: "The node answers again, after a restart or after a network fault has healed.",
-    remedy: "Nothing is wrong. `steadfast events --node NAME` shows what it did in between.";
+    cause: "The node responds again after a restart or a network fault.",
+    remedy: "No action is needed. `steadfast events --node NAME` shows the node's events during its absence.";
 
     1011 NodeEvicted "NODE_EVICTED" Warning {
         /// the node
         node: NodeName,
-        /// who asked
+        /// the user who evicted the node
         by: String,
     } => "Node {node} was evicted from the cluster by {by}."
-    cause: "`steadfast node evict` was run. The node's certificate is refused from now on, for ever.",
-    remedy: "Nothing, if it was meant. To have the machine back: empty its `data_dir`, start its daemon, \
-             and let it join with a new token from `steadfast token create`.";
+    cause: "`steadfast node evict` was run. The node's certificate is now permanently rejected.",
+    remedy: "No action is needed if this was intended. To add the machine again, empty its `data_dir`, start its \
+             daemon, and join it with a new token from `steadfast token create`.";
 
     1093 NotAMember "NOT_A_MEMBER" Critical {
         /// the cluster
         cluster: ClusterName,
-        /// the member that said so
+        /// the member that rejected this node
         told_by: NodeName,
-        /// what it said
+        /// the reason that the member gave
         reason: String,
-    } => "This node is not a member of cluster {cluster}, says node {told_by}: {reason}."
-    cause: "The node was evicted while it was away, or its data_dir is an old copy.",
-    remedy: "If it was evicted on purpose, stop the daemon. To let it join again: stop the daemon, move its \
-             `data_dir` away, start it, and run `steadfast join` with a token from `steadfast token create`.";
+    } => "Node {told_by} reports that this node is not a member of cluster {cluster}: {reason}."
+    cause: "This node was evicted while it was down or disconnected, or its data_dir is an outdated copy.",
+    remedy: "If the eviction was intended, stop the daemon. To rejoin, stop the daemon, move its `data_dir` aside, \
+             start the daemon, and run `steadfast join` with a token from `steadfast token create`.";
 
     1177 QuorumLost "QUORUM_LOST" Critical {
-        /// voters that answer, this node included
+        /// the number of reachable voters, including this node
         votes: u64,
-        /// voters that must answer
+        /// the number of voters required for quorum
         needed: u64,
-        /// voters that do not answer
+        /// the unreachable voters
         missing: Vec<NodeName>,
-        /// what else stands in the way, where enough voters answer
-        obstacle: Option<String> = "nothing",
-    } => "Quorum is lost: {votes} voters answer, {needed} are needed.[ Missing: {missing}.][ {obstacle}]"
-    cause: "Too many voters are down or cut off from this node. It can read what it knows, and change \
-            nothing; the other side of a cut may well have quorum and go on.",
-    remedy: "Bring the missing nodes or the network back; nothing else is needed, the cluster goes on by \
-             itself. `steadfast status` on each node shows whom it reaches.";
+        /// the other obstacle, if enough voters are reachable
+        obstacle: Option<String> = "none",
+    } => "Quorum is lost (voters reachable: {votes}, required: {needed}).[ Missing: {missing}.][ {obstacle}]"
+    cause: "Too many voters are down or unreachable from this node. The node can serve reads from its local state, but \
+            cannot make changes. In a network partition, the other side may have quorum and keep running.",
+    remedy: "Restore the missing nodes or the network; the cluster then recovers automatically. `steadfast status` on \
+             each node shows which peers it can reach.";
 
     20202 QuorumRegained "QUORUM_REGAINED" Information {
-        /// voters that answer, this node included
+        /// the number of reachable voters, including this node
         votes: u64,
-        /// voters that must answer
+        /// the number of voters required for quorum
         needed: u64,
-    } => "Quorum is back: {votes} voters answer, {needed} are needed."
-    cause: "Enough voters answer again.",
-    remedy: "Nothing is wrong. `steadfast events` shows how long it was away, and why.";
+    } => "Quorum is restored (voters reachable: {votes}, required: {needed})."
+    cause: "Enough voters are reachable again.",
+    remedy: "No action is needed. `steadfast events` shows how long quorum was lost, and why.";
 
     20203 LeaderChanged "LEADER_CHANGED" Information {
         /// the new leader
         leader: NodeName,
-        /// the election's number
+        /// the Raft term
         term: u64,
-    } => "Node {leader} leads the cluster (term {term})."
-    cause: "The former leader stopped, stalled or was cut off, or handed over; the voters elected another.",
-    remedy: "One change needs nothing. Many in a short time mean that a node stalls or a network loses \
-             packets: `steadfast events --id 20203` shows how often.";
+    } => "Node {leader} is now the cluster leader (term {term})."
+    cause: "The previous leader stopped, stalled, became unreachable or transferred leadership, and the voters elected \
+            a new leader.",
+    remedy: "A single leader change needs no action. Frequent changes indicate a stalling node or packet loss. \
+             `steadfast events --id 20203` shows how often they occur.";
 
     20204 LeadershipTransferred "LEADERSHIP_TRANSFERRED" Information {
-        /// the former leader
+        /// the previous leader
         from: NodeName,
         /// the new leader
         to: NodeName,
-        /// why
+        /// the reason for the transfer
         reason: String,
-    } => "Node {from} hands the leadership to node {to}: {reason}."
-    cause: "The leader is shutting down, is being evicted, or is low on disk space, and spares the cluster an election.",
-    remedy: "Nothing is wrong.";
+    } => "Node {from} is transferring leadership to node {to}: {reason}."
+    cause: "The leader is shutting down, is being evicted, or is low on disk space. The transfer avoids waiting for an \
+            election.",
+    remedy: "No action is needed.";
 
     20205 VoterPromoted "VOTER_PROMOTED" Information {
         /// the node
         node: NodeName,
-        /// voters there are now
+        /// the new number of voters
         voters: u64,
-    } => "Node {node} became a voter; there are {voters} voters."
-    cause: "The node has caught up with the cluster database, and a voter's place was free. Up to seven \
-            nodes vote, spread over failure domains; the others follow without a vote.",
-    remedy: "Nothing is wrong. `steadfast node list` shows who votes.";
+    } => "Node {node} was promoted to voter; the cluster now has {voters} voters."
+    cause: "The node has caught up with the cluster database, and the cluster needed another voter. Up to seven nodes \
+            vote, spread across failure domains; the others are learners.",
+    remedy: "No action is needed. `steadfast node list` shows the voters.";
 
     20206 QuorumForced "QUORUM_FORCED" Warning {
-        /// the node that goes on
+        /// the surviving node
         node: NodeName,
-        /// the nodes that it goes on without
+        /// the lost nodes
         lost: String,
-    } => "Node {node} was forced to go on without {lost}."
-    cause: "Somebody ran `steadfast quorum force`, because the majority was lost for good.",
-    remedy: "Let new nodes join: `steadfast token create`. Wipe the data directories of the lost nodes before they start \
-             again.";
+    } => "Quorum was forced on node {node}, which continues without {lost}."
+    cause: "An administrator ran `steadfast quorum force`, because the majority was permanently lost.",
+    remedy: "Add new nodes with `steadfast token create`. Erase the data directories of the lost nodes before they \
+             start again.";
 
     20207 NodeConfigurationChanged "NODE_CONFIGURATION_CHANGED" Information {
         /// the node
         node: NodeName,
-        /// where it serves now
+        /// the node's current addresses
         endpoints: Vec<Endpoint>,
-        /// what it runs now
+        /// the node's current software version
         software: SoftwareVersion,
-    } => "Node {node} came back at {endpoints} with version {software}."
-    cause: "The node's addresses or its software changed, and it told the cluster at its start.",
-    remedy: "Nothing is wrong, if it was meant. Else correct `listen` and `networks` in the node's \
+    } => "Node {node} now has the addresses {endpoints} and runs version {software}."
+    cause: "The node's addresses or software version changed, and the node reported the change at startup.",
+    remedy: "No action is needed if this was intended. Otherwise correct `listen` and `networks` in the node's \
              steadfast.toml and restart its daemon.";
 
     20208 DuplicateIdentity "DUPLICATE_IDENTITY" Error {
         /// the node
         node: NodeName,
-        /// the daemon that was there first
+        /// the incarnation of the daemon that connected first
         first: Incarnation,
-        /// the daemon that is refused
+        /// the incarnation of the rejected daemon
         second: Incarnation,
-        /// where the refused one calls from
+        /// the source address of the rejected daemon
         from: String,
-    } => "A second daemon claims to be node {node} (from {from}, life {second}) and is refused; life {first} is there."
-    cause: "The machine or its data_dir was cloned, and both copies run.",
-    remedy: "Stop the clone. To make a node of its own out of it: empty its `data_dir`, give it its own \
-             name and addresses in steadfast.toml, and let it join with a new token.";
+    } => "A second daemon that claims to be node {node} was rejected (from {from}, incarnation {second}); incarnation \
+          {first} is already active."
+    cause: "The machine or its data_dir was cloned, and both copies are running.",
+    remedy: "Stop the clone. To turn it into a separate node, empty its `data_dir`, give it its own name and addresses \
+             in steadfast.toml, and join it with a new token.";
 
     20209 DuplicateIdentityHere "DUPLICATE_IDENTITY_HERE" Critical {
-        /// the member that refused this daemon
+        /// the member that rejected this daemon
         told_by: NodeName,
-        /// where the other daemon was heard from
+        /// the address of the other daemon
         seen_at: String,
-    } => "This daemon takes no part: node {told_by} says that another daemon has this node's identity, at {seen_at}."
-    cause: "This machine or its data_dir is a clone of a node that runs elsewhere. The daemon that was \
-            there first is kept, this one is refused, and it goes on asking.",
-    remedy: "Stop one of the two. To make a node of its own out of this one: stop the daemon, empty its \
-             `data_dir`, give it its own name and addresses in steadfast.toml, and let it join.";
+    } => "This daemon cannot participate in the cluster: node {told_by} reports that another daemon at {seen_at} has \
+          this node's identity."
+    cause: "This machine or its data_dir is a clone of a running node. The cluster keeps the daemon that connected \
+            first and rejects this one, which keeps retrying.",
+    remedy: "Stop one of the two daemons. To turn this machine into a separate node, stop the daemon, empty its \
+             `data_dir`, give it its own name and addresses in steadfast.toml, and join it to the cluster.";
 
     20210 ConfirmationAwaited "CONFIRMATION_AWAITED" Critical {
         /// this node
         node: NodeName,
-        /// the members that could confirm it
+        /// the members that can confirm
         others: String,
-    } => "Node {node} runs nothing until {others} confirms that it was not replaced."
-    cause: "The node had the only vote when its machine went down, and no other member answers since it was booted. \
-            Somebody may have forced another node to go on without it.",
-    remedy: "Start one of the others. If they are lost for good: `steadfast quorum force`.";
+    } => "Node {node} runs no groups until {others} confirms that it was not replaced."
+    cause: "The node was the only voter when its machine went down, and no other member has responded since the \
+            reboot. An administrator may have forced quorum on another node in the meantime.",
+    remedy: "Start one of the other members. If they are permanently lost, run `steadfast quorum force`.";
 
     20211 ThirdVoteSet "THIRD_VOTE_SET" Information {
-        /// the place
+        /// the location of the tiebreaker
         place: String,
-        /// who asked
+        /// the user who set the tiebreaker
         by: String,
-    } => "{place} has the third vote now, set by {by}."
-    cause: "`steadfast quorum set` was run. Of two nodes, either can fail from now on.",
-    remedy: "Nothing is wrong. `steadfast quorum show` says how the place answers.";
+    } => "The tiebreaker was set to {place} by {by}."
+    cause: "`steadfast quorum set` was run. A two-node cluster now survives the loss of either node.",
+    remedy: "No action is needed. `steadfast quorum show` shows the state of the tiebreaker.";
 
     20212 ThirdVoteCleared "THIRD_VOTE_CLEARED" Warning {
-        /// the place
+        /// the location of the tiebreaker
         place: String,
-        /// who asked
+        /// the user who removed the tiebreaker
         by: String,
-    } => "{place} has no vote any more, says {by}."
-    cause: "`steadfast quorum clear` was run. Of two nodes, one votes alone now. If that one is lost, the other stops too.",
-    remedy: "To have a third vote again: `steadfast quorum set`, or a witness with `steadfast token create --witness`.";
+    } => "The tiebreaker {place} was removed by {by}."
+    cause: "`steadfast quorum clear` was run. In a two-node cluster, only one node is now a voter. If that node is \
+            lost, the other node stops too.",
+    remedy: "To add a tiebreaker again, run `steadfast quorum set`, or add a witness with `steadfast token create \
+             --witness`.";
 
     20213 ThirdVoteUnusable "THIRD_VOTE_UNUSABLE" Error {
-        /// the place
+        /// the location of the tiebreaker
         place: String,
-        /// the reason
+        /// the error
         problem: String,
-    } => "{place} cannot vote: {problem}."
-    cause: "This node cannot read or write the directory, object or disk with the third vote, access to it is too slow \
-            for the cluster's profile, or its record was lost. While both nodes are up, nothing depends on it. If the \
-            other node is lost meanwhile, this one stops too.",
-    remedy: "Repair it before a node is lost; `steadfast quorum show` shows the cause, and the alarm clears by itself. If \
-             it is too slow, use a nearer one or `profile = \"patient\"`. If the record was lost, or its disk holds \
-             other partitions, run `steadfast quorum set` again.";
+    } => "The tiebreaker {place} cannot vote: {problem}."
+    cause: "This node cannot read or write the file share, cloud or disk witness, access to it is too slow for the \
+            cluster's profile, or its record was lost. The tiebreaker is not needed while both nodes are up, but if \
+            the other node is lost now, this node stops too.",
+    remedy: "Repair the tiebreaker before a node is lost. `steadfast quorum show` shows the cause, and the alarm \
+             clears automatically. If access is too slow, use a closer location or `profile = \"patient\"`. If the \
+             record was lost, or the witness disk holds other partitions, run `steadfast quorum set` again.";
 }

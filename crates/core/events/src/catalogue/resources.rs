@@ -1,4 +1,4 @@
-//! Resource monitors, resource types, and resources that fail. Own ids 20800 to 20899.
+//! Events about resource monitors, resource types and resource failures. Native ids 20800 to 20899.
 
 use model::TypeName;
 
@@ -6,134 +6,136 @@ catalogue! {
     1049 AddressInUse "ADDRESS_IN_USE" Error {
         /// the resource
         resource: String,
-        /// its type
+        /// the resource type
         kind: TypeName,
-        /// who has it, where, in words
+        /// a description of the conflicting host
         problem: String,
-    } => "Resource {resource} of type {kind} is in conflict on this node: {problem}"
-    cause: "Another host on the network answers for the address. It was given by hand, by another cluster, or \
-            by a node that lost the group and could not let go of it.",
-    remedy: "Find the host by the hardware address in the message (`ip neigh`, the switch's tables), take the \
-             address from it, then `steadfast status`.";
+    } => "Resource {resource} of type {kind} has an address conflict on this node: {problem}"
+    cause: "Another host on the network responds for the address. The address was assigned manually or by another \
+            cluster, or a previous owner of the group could not release it.",
+    remedy: "Find the host by the MAC address in the message (`ip neigh`, or the switch's tables), and remove the \
+             address from it. Then check `steadfast status`.";
 
     1058 PluginNotLoadable "PLUGIN_NOT_LOADABLE" Error {
-        /// the resource types that are lost on this node
+        /// the resource types that are unavailable on this node
         types: String,
         /// the plug-in's library
         plugin: String,
-        /// the library that is to be mended
+        /// the library that must be repaired
         library: String,
         /// the missing symbol
         symbol: Option<String> = "none",
-        /// what should be there
+        /// the expected file or version
         expected: String,
-        /// what is there
+        /// the file or version found
         found: String,
-        /// what else is wrong
-        more: Option<String> = "nothing",
-        /// what mends it
+        /// any further problems
+        more: Option<String> = "none",
+        /// the command that fixes the problem
         command: String,
-    } => "The resource types {types} cannot be used on this node, because the plug-in {plugin} cannot be \
-          loaded. Library: {library}. Missing symbol: {symbol}. Expected: {expected}. Found: {found}.[ Wrong \
-          besides: {more}.] To mend it: {command}."
-    cause: "A file that the plug-in stands on is missing, damaged or of another version, most often because an \
-            installer put an older one over it. Nothing of the plug-in was run to find that out. All else on \
-            this node goes on.",
-    remedy: "Do what the message says. The plug-in is tried again by itself within seconds, which event 20803 \
-             tells; `steadfast type list` shows where it can be used meanwhile.";
+    } => "The resource types {types} cannot be used on this node, because the plug-in {plugin} cannot be loaded. \
+          Library: {library}. Missing symbol: {symbol}. Expected: {expected}. Found: {found}.[ Other problems: \
+          {more}.] Fix: {command}."
+    cause: "A file that the plug-in depends on is missing, damaged or has the wrong version, usually because an \
+            installer overwrote it with an older one. This was detected without executing the plug-in. The rest of the \
+            node is not affected.",
+    remedy: "Apply the fix in the message. The plug-in is retried automatically within seconds, and event 20803 \
+             reports success. Until then, `steadfast type list` shows on which nodes it can be used.";
 
     1059 PluginStartupFailed "PLUGIN_STARTUP_FAILED" Error {
-        /// the resource types that are lost on this node
+        /// the resource types that are unavailable on this node
         types: String,
         /// the plug-in's library
         plugin: String,
-        /// what its start-up said, or what became of it
+        /// the startup error, or how the process exited
         problem: String,
-        /// the end of what it printed
-        printed: Option<String> = "nothing",
-    } => "The resource types {types} cannot be used on this node, because the start-up of the plug-in {plugin} \
-          failed: {problem}[ It had printed: {printed}]"
-    cause: "The library was loaded, and its own start-up function refused, crashed or did not come back, or it \
-            speaks another version of the plug-ins' interface.",
-    remedy: "The reason is the plug-in's own: ask its vendor. `steadfast type test TYPE --library FILE` tries it \
-             alone. It is tried again when a file of it changes, and once a minute.";
+        /// the last output of the plug-in
+        printed: Option<String> = "none",
+    } => "The resource types {types} cannot be used on this node, because the plug-in {plugin} failed to start: \
+          {problem}[ Output: {printed}]"
+    cause: "The library was loaded, but its startup function returned an error, crashed or hung, or it implements \
+            another version of the plug-in interface.",
+    remedy: "The error comes from the plug-in itself: contact its vendor. `steadfast type test TYPE --library FILE` \
+             tests the plug-in in isolation. It is retried once a minute, and whenever one of its files changes.";
 
     1066 DataDamaged "DATA_DAMAGED" Warning {
         /// the resource
         resource: String,
-        /// its type
+        /// the resource type
         kind: TypeName,
-        /// what is damaged, in words
+        /// a description of the damage
         problem: String,
-        /// the end of what the check printed
-        output: Option<String> = "nothing",
-    } => "The data of resource {resource} of type {kind} is damaged: {problem}[ Printed: {output}]"
-    cause: "The file system check found errors that it does not mend by itself. The disk, its cable or its \
-            controller may be failing, or two hosts wrote to it at once.",
-    remedy: "Keep the group offline, copy the device, and mend the file system by hand (`fsck`); then \
-             `steadfast status`.";
+        /// the last output of the file system check
+        output: Option<String> = "none",
+    } => "The data of resource {resource} of type {kind} is damaged: {problem}[ Output: {output}]"
+    cause: "The file system check found errors that it does not repair automatically. The disk, its cable or its \
+            controller may be failing, or two hosts wrote to the disk at the same time.",
+    remedy: "Keep the group offline, make a copy of the device, and repair the file system manually (`fsck`). Then \
+             check `steadfast status`.";
 
     1069 ResourceFailed "RESOURCE_FAILED" Error {
         /// the resource
         resource: String,
-        /// its type
+        /// the resource type
         kind: TypeName,
-        /// what was being done, or how it was noticed
+        /// the operation that failed, or how the failure was detected
         occasion: String,
-        /// what went wrong
+        /// the error
         problem: String,
-        /// the end of what it printed
-        output: Option<String> = "nothing",
-    } => "Resource {resource} of type {kind} failed ({occasion}): {problem}[ It had printed: {output}]"
-    cause: "What the resource runs ended, does not answer, or could not be brought online or offline. The reason \
-            and what was printed are the type's own.",
-    remedy: "`steadfast status` shows what became of the group; `steadfast type test TYPE` tries the type alone.";
+        /// the last output of the resource
+        output: Option<String> = "none",
+    } => "Resource {resource} of type {kind} failed ({occasion}): {problem}[ Output: {output}]"
+    cause: "The resource's service exited, does not respond, or could not be brought online or offline. The error and \
+            the output come from the resource type.",
+    remedy: "`steadfast status` shows the current state of the group. `steadfast type test TYPE` tests the resource \
+             type in isolation.";
 
     1146 MonitorDied "MONITOR_DIED" Error {
-        /// what it looked after, in words
+        /// the resource types or plug-in that the monitor runs
         monitor: String,
-        /// its process
+        /// the process ID
         pid: u32,
-        /// what happened to it
+        /// how the process exited
         how: String,
-        /// the resources that it looked after
+        /// the resources that the monitor managed
         resources: String,
-        /// the end of what it printed
-        printed: Option<String> = "nothing",
-    } => "The resource monitor for {monitor} (process {pid}) {how}; it is started again. It looked after: \
-          {resources}.[ It had printed: {printed}]"
-    cause: "A resource type or an agent made it crash or hang, or somebody killed it. What runs goes on \
-            running.",
-    remedy: "Nothing, if it stays the only time: its successor has found what runs. Otherwise \
-             `journalctl -u steadfast -e` shows what it printed, and `steadfast type test TYPE` tries a type \
-             alone.";
+        /// the last output of the monitor
+        printed: Option<String> = "none",
+    } => "The resource monitor for {monitor} (process {pid}) {how}; it is being restarted. Affected resources: \
+          {resources}.[ Output: {printed}]"
+    cause: "A resource type or an agent caused the monitor to crash or hang, or the process was killed. Running \
+            resources keep running.",
+    remedy: "A single occurrence needs no action: the new monitor adopts the running resources. If it recurs, \
+             `journalctl -u steadfast -e` shows the monitor's output, and `steadfast type test TYPE` tests a resource \
+             type in isolation.";
 
     20801 MonitorReplaced "MONITOR_REPLACED" Information {
-        /// what it looks after, in words
+        /// the resource types or plug-in that the monitor runs
         monitor: String,
-        /// how many resources it was told of
+        /// the number of resources assigned to the monitor
         resources: u64,
-    } => "A new resource monitor for {monitor} runs, and looks at the {resources} resources of the old one."
-    cause: "The one before it ended; that was told as event 1146.",
-    remedy: "Nothing is wrong any more.";
+    } => "A new resource monitor for {monitor} is running, and is probing the {resources} resources of the previous \
+          monitor."
+    cause: "The previous monitor exited, as reported by event 1146.",
+    remedy: "No action is needed.";
 
     20802 MonitorNotStarted "MONITOR_NOT_STARTED" Error {
-        /// what it should look after, in words
+        /// the resource types or plug-in that the monitor should run
         monitor: String,
-        /// why it does not run
+        /// the error
         problem: String,
-    } => "There is no resource monitor for {monitor} on this node: {problem}"
-    cause: "Its program is missing, damaged or of another version, or the machine has no memory or processes \
-            left. It is tried again and again.",
-    remedy: "`steadfast type list` shows what this node cannot run meanwhile. `journalctl -u steadfast -e` \
-             shows what the monitor printed.";
+    } => "The resource monitor for {monitor} could not be started on this node: {problem}"
+    cause: "The monitor's executable is missing, damaged or has the wrong version, or the machine has run out of \
+            memory or processes. The daemon keeps retrying.",
+    remedy: "`steadfast type list` shows which resource types this node cannot run in the meantime. `journalctl -u \
+             steadfast -e` shows the monitor's output.";
 
     20803 PluginLoadable "PLUGIN_LOADABLE" Information {
-        /// the resource types that are there again
+        /// the resource types that are available again
         types: String,
         /// the plug-in's library
         plugin: String,
     } => "The plug-in {plugin} can be loaded again: the resource types {types} can be used on this node."
-    cause: "What kept it from being loaded was mended; that was told as event 1058 or 1059.",
-    remedy: "Nothing is wrong any more.";
+    cause: "The problem reported by event 1058 or 1059 was fixed.",
+    remedy: "No action is needed.";
 }

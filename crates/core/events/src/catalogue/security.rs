@@ -1,104 +1,105 @@
-//! Credentials, and requests that were refused. Own ids 20500 to 20599.
+//! Events about credentials, authentication and authorization. Ids 20500 to 20599.
 
 use model::{CredentialName, NodeName, Timestamp, TokenId};
 
 catalogue! {
     20501 TokenCreated "TOKEN_CREATED" Information {
-        /// the token's public part
+        /// the token ID, which is not secret
         token: TokenId,
-        /// the only node that may use it
+        /// the only node that may use the token
         node: Option<NodeName> = "the first node that uses it",
-        /// from when on it is refused
+        /// when the token expires
         expires: Timestamp,
-        /// who asked
+        /// the user who created the token
         by: String,
-    } => "Join token {token} for {node} was made by {by}; it expires at {expires}."
+    } => "Join token {token} for {node} was created by {by}; it expires at {expires}."
     cause: "`steadfast token create` was run.",
-    remedy: "Nothing is wrong, if you know of it. Whoever has the token can add a node until it expires.";
+    remedy: "No action is needed if this was intended. Anyone who has the token can add a node until it expires.";
 
     20502 CredentialCreated "CREDENTIAL_CREATED" Information {
-        /// its name
+        /// the name of the credential
         credential: CredentialName,
-        /// how it is proven
+        /// the authentication method
         kind: String,
-        /// what it permits
+        /// the role
         role: String,
-        /// from when on it is refused
+        /// when the credential expires
         expires: Option<Timestamp> = "never",
-        /// who asked
+        /// the user who created the credential
         by: String,
-    } => "Credential {credential} ({kind}, {role}, expires: {expires}) was made by {by}."
+    } => "Credential {credential} ({kind}, {role}, expires: {expires}) was created by {by}."
     cause: "`steadfast credential create` was run.",
-    remedy: "Nothing is wrong, if you know of it. Else take it back: `steadfast credential revoke NAME`.";
+    remedy: "No action is needed if this was intended. Otherwise run `steadfast credential revoke NAME`.";
 
     20503 CredentialRevoked "CREDENTIAL_REVOKED" Information {
-        /// its name
+        /// the name of the credential
         credential: CredentialName,
-        /// who asked
+        /// the user who revoked the credential
         by: String,
     } => "Credential {credential} was revoked by {by}."
     cause: "`steadfast credential revoke` was run.",
-    remedy: "Nothing is wrong. Whoever still uses it is refused from now on.";
+    remedy: "No action is needed. Requests that use the credential are now rejected.";
 
     20504 CallerNotAuthenticated "CALLER_NOT_AUTHENTICATED" Warning {
-        /// the address it came from
+        /// the source address
         from: String,
-        /// how often since the last such event
+        /// the number of requests since the previous such event
         count: u64,
-        /// why
+        /// why authentication failed
         reason: String,
-    } => "{count} requests from {from} were refused, as the caller did not prove who it is: {reason}."
-    cause: "The token or certificate is missing, mistyped, expired or revoked, or somebody is guessing.",
-    remedy: "`steadfast credential list` shows what there is; `steadfast credential create` makes another. \
-             If you do not know the address, close the port to it.";
+    } => "{count} requests from {from} were refused, because authentication failed: {reason}."
+    cause: "The token or certificate is missing, mistyped, expired or revoked, or a client is trying to guess one.",
+    remedy: "`steadfast credential list` shows the existing credentials, and `steadfast credential create` creates a \
+             new one. If you do not recognize the address, block its access to the port.";
 
     20505 CallerNotAuthorized "CALLER_NOT_AUTHORIZED" Warning {
-        /// who it was
+        /// the authenticated caller
         caller: String,
-        /// what it asked for
+        /// the request that was denied
         request: String,
-    } => "{caller} is known, but may not do this: {request}."
-    cause: "The caller's role does not permit the request; a node, for one, can never act as an \
-            administrator, nor an administrator as a node.",
-    remedy: "Use a credential whose role permits it (`steadfast credential list`), or run the command as root \
+    } => "{caller} is not authorized to make this request: {request}."
+    cause: "The caller's role does not permit the request. For example, a node can never act as an administrator, nor \
+            an administrator as a node.",
+    remedy: "Use a credential whose role permits the request (`steadfast credential list`), or run the command as root \
              on a node.";
 
     20506 EvictedCertificateRefused "EVICTED_CERTIFICATE_REFUSED" Warning {
-        /// the name the node had
+        /// the former name of the node
         node: NodeName,
-        /// the address it came from
+        /// the source address
         from: String,
     } => "The certificate of evicted node {node} was refused (from {from})."
-    cause: "A node that was evicted still runs and calls.",
-    remedy: "Stop its daemon. To have it back: empty its `data_dir`, start it, and let it join with a new \
+    cause: "An evicted node is still running and trying to connect.",
+    remedy: "Stop its daemon. To add the node again, empty its `data_dir`, start the daemon, and join it with a new \
              token from `steadfast token create`.";
 
     20507 UnknownCertificateRefused "UNKNOWN_CERTIFICATE_REFUSED" Warning {
-        /// the address it came from
+        /// the source address
         from: String,
         /// SHA-256 of the certificate, in hexadecimal
         fingerprint: Option<String> = "none",
-        /// why
+        /// why the certificate was refused
         reason: String,
     } => "A certificate was refused (from {from}, SHA-256 {fingerprint}): {reason}."
-    cause: "The caller's certificate was made by another cluster, is not the one this member is registered \
-            with, or is missing.",
-    remedy: "Look who has that address. A node of another cluster has wrong addresses in its \
-             steadfast.toml; a member whose `data_dir` was replaced must be evicted and join again.";
+    cause: "The caller's certificate was issued by another cluster, does not match the certificate registered for this \
+            member, or is missing.",
+    remedy: "Identify the host with that address. If it is a node of another cluster, correct the addresses in its \
+             steadfast.toml. A member whose `data_dir` was replaced must be evicted and must join again.";
 
     20508 SignedIn "SIGNED_IN" Information {
-        /// who
+        /// the user who signed in
         by: String,
         /// the browser's address
         from: String,
     } => "A browser at {from} signed in to the web console as {by}."
-    cause: "A link of `steadfast console` was opened, or an API token was typed in.",
-    remedy: "If you do not know the address: `steadfast credential revoke NAME`, or `steadfast session end-all`.";
+    cause: "A sign-in link from `steadfast console` was opened, or an API token was entered.",
+    remedy: "If you do not recognize the address, run `steadfast credential revoke NAME` or `steadfast session \
+             end-all`.";
 
     20509 SessionsEnded "SESSIONS_ENDED" Information {
-        /// who asked
+        /// the user who ended the sessions
         by: String,
-    } => "All sessions of the web console were ended by {by}."
-    cause: "`steadfast session end-all` was run, or its button in the console was pressed.",
-    remedy: "Nothing is wrong. `steadfast console` prints a link that signs in again.";
+    } => "All web console sessions were ended by {by}."
+    cause: "`steadfast session end-all` was run, or the sessions were ended from the web console.",
+    remedy: "No action is needed. `steadfast console` prints a new sign-in link.";
 }

@@ -1,40 +1,41 @@
-//! Members of different versions. Own ids 20700 to 20799.
+//! Events about software versions and upgrades. Native ids 20700 to 20799.
 
 use model::NodeName;
 use model::stored::SoftwareVersion;
 
 catalogue! {
     1547 VersionIncompatible "VERSION_INCOMPATIBLE" Critical {
-        /// the node that is refused
+        /// the incompatible node
         node: NodeName,
-        /// what it runs
+        /// the node's software version
         software: SoftwareVersion,
-        /// the protocol versions it speaks
+        /// the protocol versions that the node supports
         theirs: String,
-        /// the protocol versions that are needed
+        /// the required protocol versions
         ours: String,
-    } => "Node {node} (version {software}) is refused: it speaks protocol {theirs}, and {ours} is needed."
-    cause: "The node's software is more than one step older or newer than the cluster's.",
-    remedy: "Install on that node a version that the others can work with; `steadfast node list` shows \
-             theirs. Upgrade step by step, one node at a time.";
+    } => "Node {node} (version {software}) is incompatible: it supports protocol {theirs}, but {ours} is required."
+    cause: "The node's software is more than one upgrade step older or newer than the cluster's.",
+    remedy: "Install a version on that node that is compatible with the other nodes; `steadfast node list` shows their \
+             versions. Upgrade one step and one node at a time.";
 
     1548 VersionDiffers "VERSION_DIFFERS" Warning {
         /// the other node
         node: NodeName,
-        /// what it runs
+        /// the other node's software version
         theirs: SoftwareVersion,
-        /// what this node runs
+        /// this node's software version
         ours: SoftwareVersion,
-    } => "Node {node} runs version {theirs}, this node runs {ours}; they can work together."
-    cause: "An upgrade is under way, or was forgotten half-way.",
-    remedy: "Finish the upgrade: `steadfast node list` shows which nodes are behind.";
+    } => "Node {node} runs version {theirs} and this node runs {ours}; the versions are compatible."
+    cause: "An upgrade is in progress, or was left incomplete.",
+    remedy: "Finish the upgrade. `steadfast node list` shows which nodes still run the older version.";
 
     20700 ClusterUpgraded "CLUSTER_UPGRADED" Information {
-        /// the version that is in force from now on
+        /// the protocol version now in effect
         version: u32,
-        /// who asked for it
+        /// the user who requested the upgrade
         by: String,
-    } => "The cluster was upgraded to protocol {version} by {by}; older software cannot take part any more."
-    cause: "Every member runs software that speaks it, and somebody finished the upgrade.",
-    remedy: "Nothing to do. A node with older software needs the cluster's version before it can join or come back.";
+    } => "The cluster was upgraded to protocol {version} by {by}; older software can no longer participate."
+    cause: "Every member supports the new protocol, and an administrator completed the upgrade.",
+    remedy: "No action is needed. A node with older software must be upgraded to the cluster's version before it can \
+             join or rejoin.";
 }
