@@ -1,33 +1,33 @@
-//! One article, as its file says it.
+//! The article file format, with parsing and validation.
 
 use crate::facts::Kind;
 use crate::rule::{Condition, Rule};
 use serde::{Deserialize, Deserializer};
 
-/// A failure that is known.
+/// A known failure.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Article {
-    /// Its number, such as `SF-0001`: never given to another one.
+    /// The article id, such as `SF-0001`. Ids are never reused.
     pub id: String,
-    /// What has happened, in a line.
+    /// A one-line summary of the failure.
     pub title: String,
-    /// The article of Microsoft's about the same failure in its cluster server, such as `Q218922`.
+    /// The Microsoft article about the same failure in Microsoft's cluster server, such as `Q218922`.
     #[serde(default)]
     pub microsoft: Option<String>,
-    /// Where it can happen.
+    /// The clusters, nodes or resources that can be affected.
     pub applies_to: String,
-    /// What people notice.
+    /// The symptoms that an administrator observes.
     pub symptoms: Vec<String>,
-    /// Why it happens.
+    /// The cause of the failure.
     #[serde(deserialize_with = "flowing")]
     pub cause: String,
-    /// The events that belong to it.
+    /// The ids of the related events.
     #[serde(default)]
     pub events: Vec<u32>,
-    /// How it is recognised: one of these is enough.
+    /// The detection rules. The article matches if any rule matches.
     pub when: Vec<Rule>,
-    /// What to do, one after the other.
+    /// The steps that resolve the failure, in order.
     pub resolution: Vec<Step>,
 }
 
@@ -35,44 +35,44 @@ pub struct Article {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// What to do, for people; it ends with a colon where a command follows.
+    /// The instruction for the administrator. It ends with a colon if a command follows.
     #[serde(deserialize_with = "flowing")]
     pub text: String,
-    /// The command that does it, without `steadfast`, if it is safe whenever the article matches. `{word}` stands for
-    /// that word of the evidence, `{node}` for its node; the command is run for each.
+    /// A command that is safe to run whenever the article matches, without the leading `steadfast`. `{field}` is
+    /// replaced by that field of the evidence, and `{node}` by its node. The command runs once per distinct result.
     #[serde(default)]
     pub run: Option<String>,
-    /// The same for a command that needs somebody who decides: it is shown, never run.
+    /// Like `run`, for a command that needs an administrator's decision. It is printed, but never run.
     #[serde(default)]
     pub decide: Option<String>,
 }
 
-/// The errors of an article's text.
+/// An error in an article file.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidArticle {
-    /// It is not of the right form.
+    /// The file is not valid TOML, or does not follow the article format.
     #[error("{0}")]
     Form(#[from] toml::de::Error),
-    /// A rule speaks of a word that such facts do not have.
-    #[error("a fact of kind {kind:?} has no word `{word}`; it has: {known}")]
+    /// A rule refers to a field that facts of its kind do not have.
+    #[error("a fact of kind {kind:?} has no field `{word}`; valid fields: {known}")]
     Word {
         /// The kind of fact.
         kind: Kind,
-        /// The unknown word.
+        /// The unknown field.
         word: String,
-        /// Those that there are.
+        /// The valid fields, separated by commas.
         known: String,
     },
-    /// It names an event that is not in the catalogue.
-    #[error("there is no event {0}")]
+    /// The article refers to an event that is not in the catalogue.
+    #[error("unknown event {0}")]
     Event(String),
 }
 
 impl Article {
-    /// Reads an article.
+    /// Parses and validates an article.
     ///
     /// # Errors
-    /// [`InvalidArticle`]: it would never match, or cannot be read.
+    /// [`InvalidArticleError`] if the text cannot be parsed, or refers to an unknown event or field.
     pub fn read(text: &str) -> Result<Self, InvalidArticle> {
         let article: Self = toml::from_str(text)?;
         for id in &article.events {
@@ -100,14 +100,14 @@ impl Rule {
                 .iter()
                 .try_for_each(|word| check_word(Kind::Event, std::slice::from_ref(&by), word))?;
         }
-        let more = self.each.iter().chain(&self.differs).chain(self.undone.iter().flat_map(|it| &it.same));
+        let field_names = self.each.iter().chain(&self.differs).chain(self.undone.iter().flat_map(|undone| &undone.same));
         let ids = condition.events();
-        more.into_iter().try_for_each(|word| check_word(self.fact, &ids, word))
+        field_names.into_iter().try_for_each(|word| check_word(self.fact, &ids, word))
     }
 }
 
 impl Condition {
-    /// The events that are meant.
+    /// The event ids that the condition selects.
     fn events(&self) -> Vec<String> {
         self.is.get("id").into_iter().flatten().cloned().collect()
     }
@@ -120,9 +120,9 @@ impl Condition {
     }
 }
 
-/// A text that is broken into lines in its file, and nowhere else.
-fn flowing<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    let text = String::deserialize(from)?;
+/// Deserializes a string and collapses all whitespace, including line breaks, into single spaces.
+fn flowing<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let text = String::deserialize(deserializer)?;
     Ok(text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
@@ -131,7 +131,7 @@ fn known_event(id: &str) -> Result<(), InvalidArticle> {
     entry.map(|_| ()).ok_or_else(|| InvalidArticle::Event(id.to_owned()))
 }
 
-/// Whether facts of this kind have the word; of events, whether each of those that are meant has it.
+/// Checks that facts of this kind have the field. For events, every event in `ids` must have it.
 fn check_word(kind: Kind, ids: &[String], word: &str) -> Result<(), InvalidArticle> {
     if kind.words().contains(&word) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Diagnosis: the articles that match the facts, each with its evidence and with the commands that help here.
+//! Matches articles against facts, and derives the evidence and the commands for this cluster.
 
 use crate::article::{Article, Step};
 use crate::facts::Facts;
@@ -11,24 +11,24 @@ use std::fmt;
 pub struct Diagnosis {
     /// The article that matches.
     pub article: &'static Article,
-    /// What speaks for it; never empty.
+    /// The facts that matched; never empty.
     pub evidence: Vec<Evidence>,
-    /// What to do about it here, one after the other.
+    /// The resolution steps for this cluster, in order.
     pub actions: Vec<Action>,
 }
 
-/// A step of a resolution, for this cluster.
+/// A resolution step with its commands filled in for this cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Action {
-    /// What to do, for people.
+    /// The instruction for the administrator.
     pub text: &'static str,
-    /// The commands that do it; none, if no command does.
+    /// The commands to run; empty if the step has none.
     pub commands: Vec<Command>,
-    /// Whether they need somebody who decides.
+    /// Whether the commands need an administrator's decision.
     pub decide: bool,
 }
 
-/// A command line of this program: its arguments.
+/// The arguments of a `steadfast` command line.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Command(pub Vec<String>);
 
@@ -38,7 +38,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// The articles that match, in the order of their numbers.
+/// Returns the matching articles, ordered by id.
 #[must_use]
 pub fn diagnose(facts: &Facts) -> Vec<Diagnosis> {
     library::all().iter().filter_map(|article| Diagnosis::for_article(article, facts)).collect()
@@ -48,7 +48,7 @@ impl Diagnosis {
     fn for_article(article: &'static Article, facts: &Facts) -> Option<Self> {
         let mut evidence: Vec<Evidence> = Vec::new();
         for found in article.when.iter().flat_map(|rule| rule.evidence(facts)) {
-            // Two rules may have found the same.
+            // Two rules may match the same fact.
             if !evidence.iter().any(|known| known.fact == found.fact) {
                 evidence.push(found);
             }
@@ -65,7 +65,7 @@ impl Step {
             (None, decide) => (decide.as_ref(), true),
         };
         let mut commands: Vec<Command> = Vec::new();
-        for command in template.iter().flat_map(|one| evidence.iter().filter_map(|it| command(one, it))) {
+        for command in template.iter().flat_map(|text| evidence.iter().filter_map(|item| command(text, item))) {
             if !commands.contains(&command) {
                 commands.push(command);
             }
@@ -74,8 +74,8 @@ impl Step {
     }
 }
 
-/// The template with the words of the evidence. None where it lacks one, and where a value could be taken for an
-/// option: what nodes say must not become a part of the command that nobody has written.
+/// Substitutes the evidence's fields into the template. Returns `None` if a field is missing, or if a value could be
+/// parsed as an option: data reported by nodes must not inject arguments into the command.
 fn command(template: &str, evidence: &Evidence) -> Option<Command> {
     let argument = |part: &str| match part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
         None => Some(part.to_owned()),

@@ -1,53 +1,53 @@
-//! Facts: the state of a cluster at one moment, in the words of rules.
+//! Facts: the state of a cluster at one point in time, in the form that rules match against.
 //!
-//! All facts have one form, whatever they tell of: which node, since when, a sentence, and some words with a value
-//! each. So a rule is a few lines of data, and one piece of code holds all of them against all facts.
+//! All facts have the same structure: a node, a start time, a description, and named fields. A rule is therefore a
+//! few lines of data, and one matcher evaluates all rules against all facts.
 
 use model::Timestamp;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// Everything that is known.
+/// All facts about a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// The moment that the facts are of.
+    /// The time at which the facts were collected.
     pub now: Option<Timestamp>,
-    /// What; of events, the earlier ones first.
+    /// The facts. Events are in chronological order.
     pub all: Vec<Fact>,
 }
 
-/// One thing that is known.
+/// One observation about the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fact {
-    /// What kind of thing.
+    /// The kind of fact.
     pub kind: Kind,
-    /// The node that it is about, where it is about one.
+    /// The node that the fact concerns, if any.
     pub node: Option<String>,
-    /// Since when it is so, or when it happened. Of what lasts: nothing, if it began before anybody remembers.
+    /// When the condition began or the event occurred. `None` for a condition that predates the available history.
     pub since: Option<Timestamp>,
-    /// It in a sentence.
+    /// A one-sentence description.
     pub text: String,
-    /// Its particulars: the words of [`Kind::words`]; of an event its fields and `id`.
+    /// The values of the fields in [`Kind::field_names`]. For an event, its fields and `id`.
     pub words: BTreeMap<String, String>,
 }
 
 impl Fact {
-    /// A fact without a time.
+    /// Creates a fact without a start time or fields.
     #[must_use]
     pub fn new(kind: Kind, node: Option<&str>, text: impl Into<String>) -> Self {
         let (node, text) = (node.map(str::to_owned), text.into());
         Self { kind, node, since: None, text, words: BTreeMap::new() }
     }
 
-    /// The same, with a particular.
+    /// Adds a field.
     #[must_use]
-    #[allow(clippy::needless_pass_by_value, reason = "facts are written with their values")]
-    pub fn with(mut self, word: &str, value: impl ToString) -> Self {
-        self.words.insert(word.to_owned(), value.to_string());
+    #[allow(clippy::needless_pass_by_value, reason = "callers pass literals and temporaries")]
+    pub fn with(mut self, name: &str, value: impl ToString) -> Self {
+        self.words.insert(name.to_owned(), value.to_string());
         self
     }
 
-    /// The same, with its time.
+    /// Sets the start time.
     #[must_use]
     pub fn since(mut self, since: Option<Timestamp>) -> Self {
         self.since = since;
@@ -61,13 +61,13 @@ impl Fact {
 pub enum Kind {
     /// An event that happened within the last day.
     Event,
-    /// An alarm: something that `status` says needs a person, now.
+    /// An active alarm, as shown by `status`.
     Alarm,
     /// A component that differs from the baseline.
     Finding,
-    /// Something that keeps a node from knowing more of its components.
+    /// An error that prevents a node from fully inspecting its components.
     Trouble,
-    /// A process that goes on with a file that was replaced.
+    /// A process that still uses a file that was replaced.
     Stale,
     /// A resource that a node cannot run.
     NotReady,
@@ -77,9 +77,9 @@ pub enum Kind {
     Group,
     /// A resource.
     Resource,
-    /// The cluster as a whole, as the asked node sees it.
+    /// The whole cluster, as seen by the queried node.
     Cluster,
-    /// A place that was asked and did not answer.
+    /// An address or socket that did not respond.
     Silence,
 }
 
@@ -99,7 +99,7 @@ impl Kind {
         Self::Silence,
     ];
 
-    /// The words that such a fact may have. Of an event they are `id` and the fields that the catalogue names.
+    /// The fields that a fact of this kind may have. An event also has the fields of its catalogue entry.
     #[must_use]
     pub fn words(self) -> &'static [&'static str] {
         match self {

@@ -1,15 +1,14 @@
-//! Articles: failures that are known, each with its symptoms, its cause and its resolution, and with the rules by
-//! which it is recognised.
+//! Articles describe known failures: symptoms, cause, resolution, and the rules that detect them.
 //!
-//! The first is about the failure for which this software exists: an installer put older components over newer ones
-//! on both nodes of a cluster (Microsoft's article Q218922, of 1999). An article is a file in `articles/`: text for
-//! people, and rules over [`Facts`]. Whoever asks a cluster writes down what it says as facts; [`diagnose`] says
-//! which articles that matches, with the evidence, and with the commands that help on just this cluster.
+//! The first article covers the failure that motivated Steadfast: an installer replaced components with older versions
+//! on both nodes of a cluster (Microsoft article Q218922, 1999). An article is a file in `articles/` with text for
+//! administrators and rules over [`Facts`]. The caller queries a cluster and converts the responses into facts.
+//! [`diagnose`] returns the matching articles, with the evidence and the commands for that cluster.
 //!
-//! What it does not do: it asks nobody, runs nothing, and knows no clock. The same facts give the same answer.
+//! This crate sends no requests, runs no commands and reads no clock. The same facts always give the same result.
 //!
-//! Read next: `articles/0001-older-components.toml` for an article, [`Kind`] for what rules can speak of, `rule` for
-//! what they can say, and `docs/articles.md` for a new one.
+//! See `articles/0001-older-components.toml` for an example, [`Kind`] for the facts that rules can refer to, `rule`
+//! for the rule syntax, and `docs/articles.md` for how to add an article.
 
 mod article;
 mod diagnosis;

@@ -1,9 +1,9 @@
-//! All articles. They are built into the program: whoever needs one may have no network.
+//! All articles. They are compiled into the binary, so that they are available without a network.
 
 use crate::article::Article;
 use std::sync::LazyLock;
 
-/// One file each, in the order of their numbers. A test holds this list against the folder.
+/// The article files, ordered by id. A test compares this list with the directory.
 const FILES: [&str; 36] = [
     include_str!("../articles/0001-older-components.toml"),
     include_str!("../articles/0002-update-broke-it.toml"),
@@ -44,29 +44,29 @@ const FILES: [&str; 36] = [
 ];
 
 static ALL: LazyLock<Vec<Article>> = LazyLock::new(|| {
-    // A test reads every one, so one that cannot be read is in no program.
+    // A test parses every file, so no invalid article is released.
     FILES.iter().filter_map(|text| Article::read(text).ok()).collect()
 });
 
-/// Every article, by its number.
+/// Returns all articles, ordered by id.
 #[must_use]
 pub fn all() -> &'static [Article] {
     &ALL
 }
 
-/// The article of this number, in upper or lower case: its own, or Microsoft's (`Q218922`, `KB218922`). Of several
-/// that descend from one of Microsoft's, the first.
+/// Finds an article by its id or by Microsoft's number (`Q218922`, `KB218922`), ignoring case. If several articles
+/// refer to the same Microsoft article, returns the first.
 #[must_use]
-pub fn find(what: &str) -> Option<&'static Article> {
-    let what = what.trim().to_ascii_uppercase();
-    let number = what.strip_prefix("KB").map(|digits| format!("Q{digits}"));
-    let microsoft = number.as_deref().unwrap_or(&what);
+pub fn find(query: &str) -> Option<&'static Article> {
+    let query = query.trim().to_ascii_uppercase();
+    let number = query.strip_prefix("KB").map(|digits| format!("Q{digits}"));
+    let microsoft = number.as_deref().unwrap_or(&query);
     ALL.iter()
-        .find(|article| article.id == what)
+        .find(|article| article.id == query)
         .or_else(|| ALL.iter().find(|article| article.microsoft.as_deref() == Some(microsoft)))
 }
 
-/// The articles that speak of an event.
+/// Returns the articles related to an event.
 pub fn of_event(id: u32) -> impl Iterator<Item = &'static Article> {
     ALL.iter().filter(move |article| article.events.contains(&id))
 }

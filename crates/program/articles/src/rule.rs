@@ -1,18 +1,18 @@
-//! Rules: their keys, and the facts that are evidence for them.
+//! The rule syntax, and the matching of rules against facts.
 //!
 //! ```toml
-//! [[when]]                                  # any one of the rules is enough
-//! fact = "event"                            # a kind of fact
-//! is = { id = [1146] }                      # a word has one of these values
-//! within = "1h"                             # it happened no longer ago than that
-//! each = ["monitor"]                        # counted for each node, and for each value of these words,
-//! times = 3                                 # at least so often
+//! [[when]]                                  # the article matches if any rule matches
+//! fact = "event"                            # the kind of fact
+//! is = { id = [1146] }                      # the field has one of these values
+//! within = "1h"                             # the maximum age
+//! each = ["monitor"]                        # count per node and per value of these fields
+//! times = 3                                 # the minimum count
 //! ```
 //!
-//! Besides: `has` (a word contains a text), `lasts` (it has been so for at least as long), `differs` (not all such
-//! facts have the same value), `given` and `unless` (what else is, or is not, known of the same node), and `undone`
-//! (an event after which it does not count any more). There is no other arithmetic, and no order between rules: what
-//! cannot be said in this way should become a fact of its own.
+//! The other keys are `has` (a field contains a substring), `lasts` (the minimum duration), `differs` (the matching
+//! facts disagree on a field), `given` and `unless` (another fact about the same node exists, or does not), and
+//! `undone` (a later event cancels the fact). There are no other operators, and rules are unordered. A condition that
+//! cannot be expressed with these keys should become a new fact.
 
 use crate::facts::{Fact, Facts, Kind};
 use model::Timestamp;
@@ -20,78 +20,77 @@ use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Which facts are meant.
+/// Selects facts by kind and field values.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Condition {
-    /// Of this kind,
+    /// The kind of fact.
     pub fact: Kind,
-    /// whose words have one of these values each,
+    /// Each of these fields must have one of the listed values.
     #[serde(default, deserialize_with = "values")]
     pub is: BTreeMap<String, BTreeSet<String>>,
-    /// and whose words contain these texts.
+    /// Each of these fields must contain the given substring.
     #[serde(default)]
     pub has: BTreeMap<String, String>,
 }
 
-/// A rule by which an article is recognised.
+/// A detection rule of an article.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
-    /// Of this kind,
+    /// The kind of fact.
     pub fact: Kind,
-    /// whose words have one of these values each,
+    /// Each of these fields must have one of the listed values.
     #[serde(default, deserialize_with = "values")]
     pub is: BTreeMap<String, BTreeSet<String>>,
-    /// and whose words contain these texts.
+    /// Each of these fields must contain the given substring.
     #[serde(default)]
     pub has: BTreeMap<String, String>,
-    /// It happened no longer ago than this.
+    /// The maximum age of the fact.
     #[serde(default, deserialize_with = "duration")]
     pub within: Option<Duration>,
-    /// It has been so for at least as long.
+    /// The minimum age of the fact. A fact without a start time satisfies it.
     #[serde(default, deserialize_with = "duration")]
     pub lasts: Option<Duration>,
-    /// Something else is known of the same node, and was so before.
+    /// Requires another fact about the same node that did not begin later.
     #[serde(default)]
     pub given: Option<Condition>,
-    /// Nothing of this kind is known of the same node.
+    /// Requires that no fact about the same node matches this condition.
     #[serde(default)]
     pub unless: Option<Condition>,
-    /// What ends it.
+    /// The later event that cancels the fact.
     #[serde(default)]
     pub undone: Option<Undone>,
-    /// Not all such facts have the same value of this word.
+    /// Requires that the matching facts have at least two different values in this field.
     #[serde(default)]
     pub differs: Option<String>,
-    /// What belongs together: facts of one node with the same values of these words. Without any, those that say
-    /// the same.
+    /// Groups the facts of one node by the values of these fields. If empty, facts are grouped by their text.
     #[serde(default)]
     pub each: Vec<String>,
-    /// So often at least.
+    /// The minimum number of facts in a group.
     #[serde(default = "once")]
     pub times: usize,
 }
 
-/// A later event of the same node, or of the whole cluster, after which an earlier one does not count any more.
+/// A later event, from the same node or cluster-wide, that cancels an earlier fact.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Undone {
-    /// Its number.
+    /// The event id.
     pub by: u32,
-    /// The fields in which both have to agree.
+    /// The fields that must be equal in the event and the fact.
     #[serde(default)]
     pub same: Vec<String>,
 }
 
-/// A fact that matched, as evidence.
+/// A group of facts that matched a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Evidence {
-    /// The fact; of several that belong together, the latest.
+    /// The latest fact of the group.
     pub fact: Fact,
-    /// When the first of them was.
+    /// The start time of the first fact.
     pub since: Option<Timestamp>,
-    /// How many they are.
+    /// The number of facts in the group.
     pub times: usize,
 }
 
@@ -102,33 +101,33 @@ impl Condition {
 }
 
 impl Rule {
-    /// What of the facts is evidence: by node, then in the order of the facts.
+    /// Returns the evidence for this rule, ordered by node and then in the order of the facts.
     #[must_use]
     pub fn evidence(&self, facts: &Facts) -> Vec<Evidence> {
-        let found = facts.all.iter().enumerate().filter(|(at, fact)| self.holds(*at, fact, facts));
+        let found = facts.all.iter().enumerate().filter(|(index, fact)| self.holds(*index, fact, facts));
         let found: Vec<&Fact> = found.map(|(_, fact)| fact).collect();
-        if let Some(word) = &self.differs {
-            let values: BTreeSet<_> = found.iter().map(|fact| fact.words.get(word)).collect();
+        if let Some(field) = &self.differs {
+            let values: BTreeSet<_> = found.iter().map(|fact| fact.words.get(field)).collect();
             if values.len() < 2 {
                 return Vec::new();
             }
         }
-        let mut together: Vec<(Vec<&str>, Evidence)> = Vec::new();
+        let mut groups: Vec<(Vec<&str>, Evidence)> = Vec::new();
         for fact in found {
             let key = self.key(fact);
-            match together.iter_mut().find(|(known, _)| *known == key) {
+            match groups.iter_mut().find(|(known, _)| *known == key) {
                 Some((_, evidence)) => {
                     evidence.times += 1;
                     evidence.fact = fact.clone();
                 }
                 None => {
-                    together.push((key, Evidence { fact: fact.clone(), since: fact.since, times: 1 }));
+                    groups.push((key, Evidence { fact: fact.clone(), since: fact.since, times: 1 }));
                 }
             }
         }
-        let mut all: Vec<Evidence> = together.into_iter().map(|(_, evidence)| evidence).collect();
+        let mut all: Vec<Evidence> = groups.into_iter().map(|(_, evidence)| evidence).collect();
         all.retain(|evidence| evidence.times >= self.times);
-        all.sort_by(|one, other| one.fact.node.cmp(&other.fact.node));
+        all.sort_by(|left, right| left.fact.node.cmp(&right.fact.node));
         all
     }
 
@@ -136,12 +135,12 @@ impl Rule {
         let mut key = vec![fact.node.as_deref().unwrap_or_default()];
         match &self.each[..] {
             [] => key.push(&fact.text),
-            words => key.extend(words.iter().map(|word| value(fact, word))),
+            words => key.extend(words.iter().map(|field| value(fact, field))),
         }
         key
     }
 
-    fn holds(&self, at: usize, fact: &Fact, facts: &Facts) -> bool {
+    fn holds(&self, index: usize, fact: &Fact, facts: &Facts) -> bool {
         let age = |fact: &Fact| Some(facts.now?.since(fact.since?));
         let same_node = |other: &&Fact| other.node == fact.node;
         let before = |other: &Fact| match (other.since, fact.since) {
@@ -149,8 +148,8 @@ impl Rule {
             _ => true,
         };
         matches(self.fact, &self.is, &self.has, fact)
-            && self.within.is_none_or(|most| age(fact).is_some_and(|age| age <= most))
-            && self.lasts.is_none_or(|least| age(fact).is_none_or(|age| age >= least))
+            && self.within.is_none_or(|max_age| age(fact).is_some_and(|age| age <= max_age))
+            && self.lasts.is_none_or(|min_age| age(fact).is_none_or(|age| age >= min_age))
             && self.given.as_ref().is_none_or(|given| {
                 facts.all.iter().filter(same_node).any(|other| given.holds(other) && before(other))
             })
@@ -161,7 +160,7 @@ impl Rule {
             && self
                 .undone
                 .as_ref()
-                .is_none_or(|undone| !facts.all[at..].iter().any(|later| undone.undoes(later, fact)))
+                .is_none_or(|undone| !facts.all[index..].iter().any(|later| undone.undoes(later, fact)))
     }
 }
 
@@ -170,12 +169,12 @@ impl Undone {
         later.kind == Kind::Event
             && (later.node.is_none() || later.node == fact.node)
             && value(later, "id").parse() == Ok(self.by)
-            && self.same.iter().all(|word| value(later, word) == value(fact, word))
+            && self.same.iter().all(|field| value(later, field) == value(fact, field))
     }
 }
 
-fn value<'f>(fact: &'f Fact, word: &str) -> &'f str {
-    fact.words.get(word).map_or("", String::as_str)
+fn value<'f>(fact: &'f Fact, field: &str) -> &'f str {
+    fact.words.get(field).map_or("", String::as_str)
 }
 
 fn matches(
@@ -185,16 +184,16 @@ fn matches(
     fact: &Fact,
 ) -> bool {
     fact.kind == kind
-        && is.iter().all(|(word, values)| values.contains(value(fact, word)))
-        && has.iter().all(|(word, text)| value(fact, word).contains(text.as_str()))
+        && is.iter().all(|(field, values)| values.contains(value(fact, field)))
+        && has.iter().all(|(field, text)| value(fact, field).contains(text.as_str()))
 }
 
 fn once() -> usize {
     1
 }
 
-/// `word = 1`, `word = "a"` or `word = ["a", "b"]`.
-fn values<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, BTreeSet<String>>, D::Error> {
+/// Deserializes a table of `field = 1`, `field = "a"` or `field = ["a", "b"]`.
+fn values<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, BTreeSet<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum One {
@@ -207,20 +206,21 @@ fn values<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, BTreeSe
         One(One),
         Several(Vec<One>),
     }
-    let text = |one: One| match one {
+    let text = |scalar: One| match scalar {
         One::Number(number) => number.to_string(),
         One::Text(text) => text,
     };
-    let all = BTreeMap::<String, Values>::deserialize(from)?;
-    let read = |(word, values)| match values {
-        Values::One(one) => (word, BTreeSet::from([text(one)])),
-        Values::Several(several) => (word, several.into_iter().map(text).collect()),
+    let all = BTreeMap::<String, Values>::deserialize(deserializer)?;
+    let read = |(field, values)| match values {
+        Values::One(scalar) => (field, BTreeSet::from([text(scalar)])),
+        Values::Several(several) => (field, several.into_iter().map(text).collect()),
     };
     Ok(all.into_iter().map(read).collect())
 }
 
-fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
-    let text = String::deserialize(from)?;
-    let wrong = || serde::de::Error::custom(format!("`{text}` is no duration such as 90s, 15m, 1h or 7d"));
-    model::desired::parse_duration(&text).map(Some).ok_or_else(wrong)
+fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let invalid =
+        || serde::de::Error::custom(format!("invalid duration `{text}`; use a value such as 90s, 15m, 1h or 7d"));
+    model::desired::parse_duration(&text).map(Some).ok_or_else(invalid)
 }

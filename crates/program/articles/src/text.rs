@@ -1,9 +1,9 @@
-//! An article as text for a terminal of 80 columns.
+//! Formats an article for an 80-column terminal.
 
 use crate::article::Article;
 use events::paragraph;
 
-/// What an article says.
+/// Formats an article as `steadfast explain` prints it.
 #[must_use]
 pub fn explain(article: &Article) -> String {
     let mut out = format!("{} {}\n", article.id, article.title);
@@ -31,8 +31,8 @@ pub fn explain(article: &Article) -> String {
         );
     }
     if let Some(number) = &article.microsoft {
-        let text = format!("Microsoft's {number} describes the same in its cluster server.");
-        heading("Descends from", &mut std::iter::once(text));
+        let text = format!("Microsoft article {number} describes the same failure in Microsoft's cluster server.");
+        heading("See also", &mut std::iter::once(text));
     }
     out
 }

@@ -1,21 +1,21 @@
-//! What every article must have, so that it helps whoever reads it.
-#![allow(clippy::disallowed_methods, reason = "this test reads the folder of the articles")]
+//! Checks the rules that every article must follow.
+#![allow(clippy::disallowed_methods, reason = "this test reads the articles directory")]
 
 use articles::{Article, all, explain, find, of_event};
 use std::path::Path;
 
 #[test]
 fn every_file_is_an_article_and_is_in_the_program() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("articles");
-    let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("articles");
+    let mut paths: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
-    for (at, path) in paths.iter().enumerate() {
+    for (index, path) in paths.iter().enumerate() {
         let text = std::fs::read_to_string(path).unwrap();
         let article = Article::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let number = article.id.strip_prefix("SF-").unwrap();
         let name = path.file_name().unwrap().to_str().unwrap();
-        assert!(name.starts_with(&format!("{number}-")), "{name} has the number {number}");
-        assert_eq!(all().get(at), Some(&article), "{name} is not in `library.rs`, or in another place");
+        assert!(name.starts_with(&format!("{number}-")), "{name} must start with its article number {number}");
+        assert_eq!(all().get(index), Some(&article), "{name} is missing from `library.rs`, or out of order");
     }
     assert_eq!(all().len(), paths.len());
 }
@@ -24,7 +24,7 @@ fn every_file_is_an_article_and_is_in_the_program() {
 fn every_article_says_what_why_and_what_to_do_in_whole_sentences() {
     for article in all() {
         assert!(!article.symptoms.is_empty() && !article.when.is_empty(), "{}", article.id);
-        assert!(!article.title.ends_with('.'), "{}: a title is no sentence", article.id);
+        assert!(!article.title.ends_with('.'), "{}: a title must not end with a period", article.id);
         let texts = article.symptoms.iter().chain([&article.cause, &article.applies_to]);
         for text in texts {
             assert!(text.ends_with('.'), "{}: {text}", article.id);
@@ -38,7 +38,7 @@ fn every_article_says_what_why_and_what_to_do_in_whole_sentences() {
                 article.id,
                 step.text
             );
-            assert!(step.run.is_none() || step.decide.is_none(), "{}: one command a step", article.id);
+            assert!(step.run.is_none() || step.decide.is_none(), "{}: one command per step", article.id);
         }
     }
 }
@@ -48,15 +48,15 @@ fn articles_fit_eighty_columns_and_keep_commands_whole() {
     for article in all() {
         for line in explain(article).lines() {
             assert!(line.chars().count() <= 80, "{}: {line}", article.id);
-            assert!(line.matches('`').count() % 2 == 0, "{}: a command is broken: {line}", article.id);
+            assert!(line.matches('`').count() % 2 == 0, "{}: a command is wrapped: {line}", article.id);
         }
     }
 }
 
 #[test]
 fn an_article_is_found_by_its_number_by_microsofts_and_by_its_events() {
-    for what in ["SF-0001", "sf-0001", "Q218922", "q218922", " KB218922 "] {
-        assert_eq!(find(what).map(|article| article.id.as_str()), Some("SF-0001"), "{what}");
+    for query in ["SF-0001", "sf-0001", "Q218922", "q218922", " KB218922 "] {
+        assert_eq!(find(query).map(|article| article.id.as_str()), Some("SF-0001"), "{query}");
     }
     assert_eq!(find("SF-9999"), None);
     assert_eq!(find(""), None);
@@ -70,42 +70,42 @@ fn a_rule_that_could_never_match_is_refused() {
             "id = 'a'\ntitle = 'a'\napplies_to = 'a'\nsymptoms = []\ncause = 'a'\nresolution = []\n[[when]]\n{when}"
         )
     };
-    let refused = |when: &str, part: &str| {
+    let assert_rejected = |when: &str, part: &str| {
         let error = Article::read(&article(when)).unwrap_err().to_string();
         assert!(error.contains(part), "{when}: {error}");
     };
     assert!(Article::read(&article("fact = 'event'\nis = { id = 1146 }\neach = ['monitor']")).is_ok());
-    refused("fact = 'rumour'", "rumour");
-    refused("fact = 'finding'\nis = { clas = 'older' }", "has no word `clas`; it has: class, file");
-    refused("fact = 'event'\nis = { id = 1 }", "there is no event 1");
-    refused("fact = 'alarm'\nis = { event = 1 }", "there is no event 1");
-    refused("fact = 'event'\nis = { id = 1146 }\neach = ['mind']", "has no word `mind`");
-    refused("fact = 'event'\nwithin = 'soon'", "no duration");
-    refused("fact = 'event'\nafter = 1", "after");
+    assert_rejected("fact = 'rumour'", "rumour");
+    assert_rejected("fact = 'finding'\nis = { clas = 'older' }", "has no field `clas`; valid fields: class, file");
+    assert_rejected("fact = 'event'\nis = { id = 1 }", "unknown event 1");
+    assert_rejected("fact = 'alarm'\nis = { event = 1 }", "unknown event 1");
+    assert_rejected("fact = 'event'\nis = { id = 1146 }\neach = ['mind']", "has no field `mind`");
+    assert_rejected("fact = 'event'\nwithin = 'soon'", "invalid duration");
+    assert_rejected("fact = 'event'\nafter = 1", "after");
 }
 
 #[test]
 fn the_documentation_lists_all_articles() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/articles.md");
     let text = std::fs::read_to_string(&file).unwrap();
-    let (before, _) = text.split_once("## All of them\n").unwrap();
+    let (before, _) = text.split_once("## List of articles\n").unwrap();
     let row = |article: &Article| {
         let microsoft = article.microsoft.as_deref().unwrap_or("–");
         let safe: Vec<String> = article
             .resolution
             .iter()
-            .filter_map(|it| it.run.as_ref())
+            .filter_map(|step| step.run.as_ref())
             .map(|run| format!("`{run}`"))
             .collect();
         let safe = if safe.is_empty() { "–".to_owned() } else { safe.join(", ") };
         format!("| {} | {microsoft} | {} | {safe} |\n", article.id, article.title)
     };
     let rows: String = all().iter().map(row).collect();
-    let head = "| Article | Microsoft's | What has happened | `--fix` runs |\n|---|---|---|---|\n";
-    let right = format!("{before}## All of them\n\n{head}{rows}");
+    let head = "| Article | Microsoft article | Problem | `--fix` runs |\n|---|---|---|---|\n";
+    let expected = format!("{before}## List of articles\n\n{head}{rows}");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&file, &right).unwrap();
+        std::fs::write(&file, &expected).unwrap();
     }
-    let now = std::fs::read_to_string(&file).unwrap();
-    assert_eq!(now, right, "docs/articles.md is out of date: run with UPDATE_GOLDEN=1");
+    let actual = std::fs::read_to_string(&file).unwrap();
+    assert_eq!(actual, expected, "docs/articles.md is out of date: run with UPDATE_GOLDEN=1");
 }

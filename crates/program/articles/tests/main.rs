@@ -1,4 +1,4 @@
-//! All integration tests of `articles`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `articles`, in one binary to avoid linking and loading several.
 
 mod library;
 mod matching;

@@ -1,4 +1,4 @@
-//! Every article is recognised by what its failure leaves, and none by a cluster that is well.
+//! Checks that every article matches the symptoms of its failure, and that none matches a healthy cluster.
 
 use articles::{Fact, Facts, Kind, Rule, all, diagnose};
 use model::Timestamp;
@@ -16,7 +16,7 @@ fn facts(all: Vec<Fact>) -> Facts {
     Facts { now: Some(Timestamp::from_unix_ms(NOW_MS)), all }
 }
 
-/// An event of n2, some minutes ago.
+/// An event that occurred on n2 the given number of minutes ago.
 fn event(id: u32, minutes: u64) -> Fact {
     Fact::new(Kind::Event, Some("n2"), format!("event {id}")).with("id", id).since(ago(minutes * 60_000))
 }
@@ -34,7 +34,7 @@ fn node(name: &str, state: &str, version: &str) -> Fact {
     Fact::new(Kind::Node, Some(name), state).with("state", state).with("version", version)
 }
 
-/// Three nodes, one group, and a day in which something happened, and was mended.
+/// A healthy cluster with three nodes and one group, whose failures of the last day are all resolved.
 fn healthy() -> Vec<Fact> {
     let group = |maintenance| {
         Fact::new(Kind::Group, Some("n1"), "web").with("group", "web").with("maintenance", maintenance)
@@ -67,7 +67,7 @@ fn healthy() -> Vec<Fact> {
         monitor(400),
         monitor(30),
         event(1069, 20).with("problem", "it ended"),
-        // An update that was made today.
+        // An update that was installed today.
         finding("newer").since(ago(15 * 60_000)),
     ]
 }
@@ -78,7 +78,7 @@ fn a_healthy_cluster_matches_nothing() {
     assert!(found.is_empty(), "{found:#?}");
 }
 
-/// What each failure leaves: the article, and facts that are enough for it, rule by rule.
+/// Each article's id, with one set of sample facts per rule that makes the rule match.
 fn failures() -> Vec<(&'static str, Vec<Vec<Fact>>)> {
     let cluster = |phase: &str, votes: u32| {
         Fact::new(Kind::Cluster, Some("n1"), phase)
@@ -141,21 +141,21 @@ fn every_rule_of_every_article_recognises_its_failure() {
     let failures = failures();
     let ids: Vec<&str> = failures.iter().map(|(id, _)| *id).collect();
     let known: Vec<&str> = all().iter().map(|article| article.id.as_str()).collect();
-    assert_eq!(ids, known, "each article has a failure here");
+    assert_eq!(ids, known, "every article needs a sample failure");
     for ((id, samples), article) in failures.into_iter().zip(all()) {
-        assert_eq!(samples.len(), article.when.len(), "{id}: a sample for each rule, in their order");
+        assert_eq!(samples.len(), article.when.len(), "{id}: expected one sample per rule, in rule order");
         for (rule, sample) in article.when.iter().zip(samples) {
             assert!(
                 !rule.evidence(&facts(sample.clone())).is_empty(),
-                "{id}: {rule:?} is not met by {sample:?}"
+                "{id}: {rule:?} does not match {sample:?}"
             );
             let found = diagnose(&facts(sample));
-            assert!(found.iter().any(|one| one.article.id == id), "{id}: {found:?}");
+            assert!(found.iter().any(|diagnosis| diagnosis.article.id == id), "{id}: {found:?}");
         }
     }
 }
 
-/// What an option pack leaves that was unpacked on two nodes of three.
+/// Simulates an option pack that was unpacked on two of three nodes.
 #[test]
 fn the_first_article_names_each_node_and_file_and_one_command_for_all() {
     let on = |fact: Fact, node: &str| Fact { node: Some(node.to_owned()), ..fact };
@@ -165,7 +165,7 @@ fn the_first_article_names_each_node_and_file_and_one_command_for_all() {
     assert_eq!(found.len(), 1, "{found:?}");
     let first = &found[0];
     assert_eq!(first.article.microsoft.as_deref(), Some("Q218922"));
-    let nodes: Vec<_> = first.evidence.iter().map(|it| (it.fact.node.as_deref(), it.times)).collect();
+    let nodes: Vec<_> = first.evidence.iter().map(|evidence| (evidence.fact.node.as_deref(), evidence.times)).collect();
     assert_eq!(nodes, [(Some("n1"), 2), (Some("n3"), 1), (Some("n3"), 1)]);
     let commands: Vec<String> = first.actions[0].commands.iter().map(ToString::to_string).collect();
     assert_eq!((commands, first.actions[0].decide), (vec!["steadfast repair".to_owned()], false));
@@ -201,17 +201,17 @@ fn any_fact() -> impl Strategy<Value = Fact> {
 }
 
 proptest! {
-    /// Whatever is known: there is an answer, it is the same every time, and it is about what is known.
+    /// For any facts, the diagnosis is deterministic, and its evidence comes from those facts.
     #[test]
     fn any_facts_have_one_answer(all in proptest::collection::vec(any_fact(), 0..30)) {
         let given = facts(all);
         let found = diagnose(&given);
         prop_assert_eq!(&found, &diagnose(&given));
-        for one in &found {
-            prop_assert!(!one.evidence.is_empty());
-            prop_assert!(one.evidence.iter().all(|it| it.times > 0 && given.all.contains(&it.fact)));
-            let rules: BTreeSet<_> = one.article.when.iter().map(|rule: &Rule| rule.fact).collect();
-            prop_assert!(one.evidence.iter().all(|it| rules.contains(&it.fact.kind)));
+        for diagnosis in &found {
+            prop_assert!(!diagnosis.evidence.is_empty());
+            prop_assert!(diagnosis.evidence.iter().all(|evidence| evidence.times > 0 && given.all.contains(&evidence.fact)));
+            let rules: BTreeSet<_> = diagnosis.article.when.iter().map(|rule: &Rule| rule.fact).collect();
+            prop_assert!(diagnosis.evidence.iter().all(|evidence| rules.contains(&evidence.fact.kind)));
         }
     }
 }
