@@ -1,4 +1,4 @@
-//! From a node's answers to the known failures that match: the same for `steadfast doctor`, the API and the console.
+//! Diagnoses known failures from a node's API responses. Shared by `steadfast doctor`, the API and the console.
 
 pub mod facts;
 pub mod report;

@@ -1,33 +1,33 @@
-//! What `doctor --json` prints: a promise to scripts, as docs/contract.md describes it.
+//! The output of `doctor --json`, a stable interface for scripts that docs/contract.md describes.
 
 use api::Status;
 use articles::{Action, Article, Diagnosis, Evidence};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// A command that was run.
+/// A command that `--fix` ran.
 #[derive(Debug, Clone, Serialize)]
 pub struct Ran {
-    /// It, as a person would type it.
+    /// The command line.
     pub command: String,
-    /// What it exited with.
+    /// The exit code.
     pub exit: u8,
-    /// For which article.
+    /// The id of the article that the command belongs to.
     pub article: &'static str,
 }
 
-/// Everything that was found.
+/// The result of a diagnosis.
 #[derive(Serialize)]
 pub struct Report<'a> {
-    /// The node that was asked; null: none answered.
+    /// The queried node; null if no node responded.
     node: Option<&'a str>,
-    /// When, by its clock.
+    /// The time of the response, by that node's clock.
     as_of: Option<&'a str>,
     /// The articles that match.
     matches: Vec<Match<'a>>,
-    /// What could not be seen, in sentences.
+    /// One sentence for each piece of information that could not be retrieved.
     unseen: &'a [String],
-    /// What `--fix` has run.
+    /// The commands that `--fix` ran.
     ran: &'a [Ran],
 }
 
@@ -40,7 +40,7 @@ struct Match<'a> {
     resolution: Vec<Step>,
 }
 
-/// An article in a line.
+/// The summary of an article.
 #[derive(Serialize)]
 pub struct Listed {
     article: &'static str,
@@ -62,12 +62,12 @@ struct Seen<'a> {
 struct Step {
     text: &'static str,
     commands: Vec<String>,
-    /// Whether `--fix` runs them.
+    /// Whether `--fix` runs the commands.
     fix: bool,
 }
 
 impl<'a> Report<'a> {
-    /// `status` is none if no node answered.
+    /// Builds the report. `status` is `None` if no node responded.
     pub fn new(
         status: Option<&'a Status>,
         matches: &'a [Diagnosis],
@@ -96,7 +96,7 @@ impl<'a> Match<'a> {
 }
 
 impl Listed {
-    /// The line of an article.
+    /// Summarizes an article.
     pub fn new(article: &'static Article) -> Self {
         let Article { id, title, microsoft, events, .. } = article;
         Self { article: id, title, microsoft: microsoft.as_deref(), events }
