@@ -1,10 +1,10 @@
-// Follows the cluster: when something has changed, the same page is fetched again, and the differences are put in place.
+// Keeps the page up to date: on every change it fetches the same page again and patches the differences into the DOM.
 "use strict";
 (() => {
-  // The node speaks every second, so a page says within 5 s that it is gone.
-  const SILENT_MS = 4000;
-  // The links to other nodes carry codes that expire.
-  const RENEW_MS = 60000;
+  // The node sends a message every second, so the page reports a lost connection within 5 s.
+  const SILENCE_TIMEOUT_MS = 4000;
+  // The links to other nodes contain sign-in codes that expire.
+  const REFRESH_INTERVAL_MS = 60000;
 
   const signInByLink = () => {
     const code = location.hash.slice(1);
@@ -19,15 +19,15 @@
   addEventListener("hashchange", signInByLink);
   if (!document.querySelector("nav")) return;
 
-  const gone = document.getElementById("gone");
+  const banner = document.getElementById("gone");
   const isLive = document.querySelector("main").hasAttribute("data-live");
   const rules = { createHTML: (text) => text };
   const ownPages = window.trustedTypes?.createPolicy("own-pages", rules) ?? rules;
-  let [heard, fetched] = [Date.now(), Date.now()];
+  let [lastMessageAt, lastFetchAt] = [Date.now(), Date.now()];
   let [isFetching, isDue] = [false, false];
   let stream;
 
-  // Elements stay, so that focus, typed text and opened details do. Those with an id are found wherever they have moved.
+  // Reuses elements, to preserve focus, typed text and open details. Those with an id are matched even if they moved.
   const morph = (old, next) => {
     if (old.isEqualNode(next)) return;
     if (old.nodeName !== next.nodeName) return old.replaceWith(next);
@@ -47,7 +47,7 @@
 
   const show = (page) => {
     const focused = document.activeElement;
-    if (gone.hidden) morph(gone.firstChild, page.getElementById("gone").firstChild);
+    if (banner.hidden) morph(banner.firstChild, page.getElementById("gone").firstChild);
     if (!isLive) return;
     document.title = page.title;
     for (const part of ["main", "header"]) morph(document.querySelector(part), page.querySelector(part));
@@ -57,44 +57,45 @@
   const refresh = async () => {
     isDue = isFetching;
     if (isFetching) return;
-    [isFetching, fetched] = [true, Date.now()];
+    [isFetching, lastFetchAt] = [true, Date.now()];
     try {
-      const answer = await fetch(isLive ? location.href : "/console/", { signal: AbortSignal.timeout(30000) });
-      if (answer.status === 401) return location.assign("/console/");
-      const text = await answer.text();
-      // Half an answer replaces nothing.
-      if (!text.endsWith("</html>")) throw new Error("no page");
+      const response = await fetch(isLive ? location.href : "/console/", { signal: AbortSignal.timeout(30000) });
+      if (response.status === 401) return location.assign("/console/");
+      const text = await response.text();
+      // Ignore a truncated response.
+      if (!text.endsWith("</html>")) throw new Error("incomplete page");
       show(new DOMParser().parseFromString(ownPages.createHTML(text), "text/html"));
     } catch {
-      // It is tried again with the next word of the stream.
-      fetched = 0;
+      // Retry on the next message from the stream.
+      lastFetchAt = 0;
     }
     isFetching = false;
     if (isDue) refresh();
   };
 
-  const markGone = (isGone) => {
-    gone.hidden = !isGone;
-    document.body.classList.toggle("stale", isGone);
-    if (isGone) gone.querySelector("time").textContent = new Date(heard).toISOString().slice(11, 19);
+  const setDisconnected = (isDisconnected) => {
+    banner.hidden = !isDisconnected;
+    document.body.classList.toggle("stale", isDisconnected);
+    if (isDisconnected) banner.querySelector("time").textContent = new Date(lastMessageAt).toISOString().slice(11, 19);
   };
 
   const listen = () => {
     stream?.close();
-    // Over `ssh -L` a browser has six connections, which tabs in the background must not use up.
+    // Over plain HTTP (`ssh -L`) a browser allows six connections per host; background tabs must not use them up.
     if (document.hidden && location.protocol === "http:") return;
     stream = new EventSource("/console/changes");
     stream.onerror = () => stream.readyState === EventSource.CLOSED && refresh();
     stream.onmessage = ({ data }) => {
-      heard = Date.now();
-      markGone(false);
-      if (data === "refused" || (data === "changed" && isLive) || heard - fetched > RENEW_MS) refresh();
+      lastMessageAt = Date.now();
+      setDisconnected(false);
+      const isOutdated = lastMessageAt - lastFetchAt > REFRESH_INTERVAL_MS;
+      if (data === "refused" || (data === "changed" && isLive) || isOutdated) refresh();
     };
   };
 
-  setInterval(() => gone.hidden && Date.now() - heard > SILENT_MS && markGone(true), 250);
-  // A connection to a node that has lost its power ends only after minutes.
-  setInterval(() => gone.hidden || listen(), SILENT_MS);
+  setInterval(() => banner.hidden && Date.now() - lastMessageAt > SILENCE_TIMEOUT_MS && setDisconnected(true), 250);
+  // Reconnect explicitly: a connection to a node that has lost power takes minutes to time out.
+  setInterval(() => banner.hidden || listen(), SILENCE_TIMEOUT_MS);
   document.addEventListener("visibilitychange", listen);
   listen();
 })();

@@ -1,4 +1,4 @@
-//! Access: who may do what, who is signed in, and who did what.
+//! The Access page: credentials, join tokens, sessions and the audit trail.
 
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, table};
@@ -8,7 +8,7 @@ use api::{CredentialShown, SessionShown, TokenShown};
 use maud::{Markup, html};
 use model::stored::{EventRecord, Role};
 
-/// The lists of the page.
+/// The data shown on the Access page.
 #[derive(Debug)]
 pub struct Access {
     /// The credentials.
@@ -23,48 +23,52 @@ fn cells<const N: usize>(texts: [&str; N]) -> Vec<Markup> {
     texts.iter().map(|text| html! { (text) }).collect()
 }
 
-/// The page.
+/// Renders the Access page.
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
     let sessions = access
         .sessions
         .iter()
         .rev()
-        .map(|it| cells([&it.user, &it.from, &it.node, &date_and_time(&it.began)]));
-    let by_a_person = |it: &&EventRecord| {
-        it.fields.get("by").and_then(|by| by.as_str()).is_some_and(|by| !by.starts_with("node "))
+        .map(|session| cells([&session.user, &session.from, &session.node, &date_and_time(&session.began)]));
+    let is_user_action = |event: &&EventRecord| {
+        event.fields.get("by").and_then(|by| by.as_str()).is_some_and(|by| !by.starts_with("node "))
     };
     let main = html! {
         h1 { "Access" }
         p .lead {
-            "Viewers read. Operators also move, start, stop, drain and repair. Administrators, and root on a node, may do everything."
+            "Viewers have read-only access. Operators can also move, start, stop, drain and repair. "
+            "Administrators, and root on a node, have full access."
         }
         (card("Credentials", &credentials(frame, &access.credentials)))
         (card("Join tokens", &tokens(frame, &access.tokens)))
-        (card("Sign-ins of the last 12 hours", &html! {
-            (table(&["User", "From", "At node", "Since"], sessions))
+        (card("Sign-ins in the last 12 hours", &html! {
+            (table(&["User", "From", "Node", "Since"], sessions))
             p .verbs { (frame.button(Verb::EndSessions, "", "End all sessions")) }
         }))
-        section { h2 { "Who did what" } (crate::events::rows(snapshot.events.iter().rev().filter(by_a_person).take(30))) }
+        section {
+            h2 { "Recent user actions" }
+            (crate::events::rows(snapshot.events.iter().rev().filter(is_user_action).take(30)))
+        }
     };
     frame.page(Some(Section::Access), "Access", &main)
 }
 
 fn credentials(frame: &Frame, credentials: &[CredentialShown]) -> Markup {
-    let row = |it: &CredentialShown| {
-        let expires = it.expires.as_deref().map_or_else(|| "never".to_owned(), date_and_time);
-        let mut row = cells([&it.name, &it.role, &api::word(it.form), &expires, &it.by]);
-        row.push(frame.button(Verb::Revoke, &it.name, "Revoke"));
+    let row = |credential: &CredentialShown| {
+        let expires = credential.expires.as_deref().map_or_else(|| "never".to_owned(), date_and_time);
+        let mut row = cells([&credential.name, &credential.role, &api::word(credential.form), &expires, &credential.by]);
+        row.push(frame.button(Verb::Revoke, &credential.name, "Revoke"));
         row
     };
     html! {
-        (table(&["Name", "Role", "Kind", "Expires", "Made by", ""], credentials.iter().map(row)))
+        (table(&["Name", "Role", "Kind", "Expires", "Created by", ""], credentials.iter().map(row)))
         @if frame.has_quorum {
             form .search method="post" action="/console/access/credential" {
                 label { "Name " input name="name" size="12" required autocomplete="off"; }
                 label { "Role " select name="role" { @for role in Role::ALL { option { (role.as_str()) } } } }
-                label { "Good for " select name="days" {
-                    option value="0" { "ever" }
+                label { "Valid for " select name="days" {
+                    option value="0" { "unlimited" }
                     @for days in [7, 90, 365] { option value=(days) { (days) " days" } }
                 } }
                 button type="submit" { "Create an API token" }
@@ -74,16 +78,16 @@ fn credentials(frame: &Frame, credentials: &[CredentialShown]) -> Markup {
 }
 
 fn tokens(frame: &Frame, tokens: &[TokenShown]) -> Markup {
-    let row = |it: &TokenShown| {
-        let holder = it.used_by.as_deref().or(it.node.as_deref()).unwrap_or(if it.witness {
+    let row = |token: &TokenShown| {
+        let holder = token.used_by.as_deref().or(token.node.as_deref()).unwrap_or(if token.witness {
             "a witness"
         } else {
             "any node"
         });
-        cells([holder, &it.state, &date_and_time(&it.expires), &it.by])
+        cells([holder, &token.state, &date_and_time(&token.expires), &token.by])
     };
     html! {
-        (table(&["For", "State", "Expires", "Made by"], tokens.iter().map(row)))
+        (table(&["For", "State", "Expires", "Created by"], tokens.iter().map(row)))
         @if frame.has_quorum {
             form .search method="post" action="/console/access/token" {
                 button type="submit" name="witness" value="false" { "Create a token for a node" }
@@ -93,12 +97,12 @@ fn tokens(frame: &Frame, tokens: &[TokenShown]) -> Markup {
     }
 }
 
-/// The page that shows a new secret, once. `usage` is a sentence, with a text to copy below it.
+/// Renders the page that shows a new secret once. `usage` is an instruction and the text to copy below it.
 #[must_use]
 pub fn secret_page(frame: &Frame, title: &str, secret: &str, usage: (&str, &str)) -> Markup {
     let main = html! {
         h1 { (title) }
-        p .lead { "Copy it now. It is not stored, and cannot be shown again." }
+        p .lead { "Copy the secret now. It is not stored and cannot be shown again." }
         section .card { pre #secret { (secret) } p { (usage.0) } pre { (usage.1) } }
         p { a href="/console/access" { "Back to Access" } }
     };

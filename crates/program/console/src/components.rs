@@ -1,4 +1,4 @@
-//! Components: what differs from the baseline on which node, since when, and by whose doing.
+//! The Components page: which files differ from the baseline on which node, since when, and who changed them.
 
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, notice, table};
@@ -10,13 +10,13 @@ use api::{Components, FindingShown, NodeComponents, NodeShown, NotReady};
 use maud::{Markup, html};
 use model::stored::EventRecord;
 
-/// Rows of one table; the command line has all.
+/// The maximum number of rows in a table. The command line shows all of them.
 const ROWS_MAX: usize = 30;
 
-/// Differences with which a node still takes groups over, after the others.
+/// Difference classes that only lower a node's preference: it can still take over groups.
 const HARMLESS: [&str; 4] = ["newer", "permission-changed", "out-of-order", "installing"];
 
-/// The page.
+/// Renders the Components page.
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Markup {
     let findings = || found.nodes.iter().flat_map(|node| &node.findings);
@@ -25,22 +25,25 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Markup {
     let main = html! {
         h1 { (headline(found)) }
         @if let Some(baseline) = found.baseline {
-            p .lead { "Compared with baseline " (baseline) ", the files that were validated last." }
+            p .lead { "Compared with baseline " (baseline) ", the most recently validated set of files." }
             p .verbs {
                 @if findings().next().is_some() { (frame.button(Verb::Repair, "", "Repair all nodes")) }
-                @if findings().any(|it| it.class == "newer") { (frame.button(Verb::Raise, "", "Raise the baseline")) }
+                @if findings().any(|finding| finding.class == "newer") { (frame.button(Verb::Raise, "", "Raise the baseline")) }
                 @if baseline > 1 { (frame.button(Verb::Rollback, "", "Roll back")) }
                 a href="/console/rollout" { "Latest rollout" }
             }
         } @else {
-            p .lead { "When everything works, make the present files the baseline. Steadfast then notices any change of them." }
+            p .lead {
+                "When everything works, capture the current files as the baseline. "
+                "Steadfast then detects any change to them."
+            }
             p .verbs { (frame.button(Verb::Capture, "", "Capture a baseline")) code { "steadfast baseline capture" } }
         }
         @for silent in &found.silent {
-            (notice(Mark::Warning, &format!("{} did not answer", silent.node), "Its components are not known.", &html! {}))
+            (notice(Mark::Warning, &format!("{} did not respond", silent.node), "Its components are unknown.", &html! {}))
         }
         @for node in found.nodes.iter().filter(needs_attention) { (node_card(frame, snapshot, node)) }
-        (card("Readiness of each node for each resource", &readiness(snapshot)))
+        (card("Node readiness by resource", &readiness(snapshot)))
     };
     frame.page(Some(Section::Components), "Components", &main)
 }
@@ -49,10 +52,10 @@ fn headline(found: &Components) -> String {
     let differing: Vec<&str> =
         found.nodes.iter().filter(|node| node.differ > 0).map(|node| node.node.as_str()).collect();
     match (found.baseline, differing.as_slice()) {
-        (None, _) => "No components were validated yet.".to_owned(),
+        (None, _) => "No baseline has been captured yet.".to_owned(),
         (_, []) if found.silent.is_empty() => "All nodes have the validated components.".to_owned(),
-        (_, []) => "All nodes that answer have the validated components.".to_owned(),
-        (_, [one]) => format!("{one} differs from the baseline."),
+        (_, []) => "All responding nodes have the validated components.".to_owned(),
+        (_, [name]) => format!("{name} differs from the baseline."),
         (_, several) => format!("{} differ from the baseline.", list(several)),
     }
 }
@@ -62,7 +65,7 @@ fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Marku
     let rows =
         node.findings.iter().take(ROWS_MAX).map(|finding| finding_row(frame, snapshot, &node.node, finding));
     let content = html! {
-        @if node.maintenance { p { "It has joined, and runs nothing until its components are the same." } }
+        @if node.maintenance { p { "This node has joined, but runs no groups until it matches the baseline." } }
         @for (resource, files) in &node.stale { p { (resource) " still runs with files that were replaced: " (files.join(", ")) } }
         @for trouble in &node.troubles { p { (prose(trouble)) } }
         @if node.differ > 0 {
@@ -76,17 +79,17 @@ fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Marku
 
 fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &FindingShown) -> Vec<Markup> {
     let mark = if HARMLESS.contains(&finding.class.as_str()) { Mark::Warning } else { Mark::Bad };
-    // The path and the class stand beside it already.
+    // Strip the path and the class, which the row already shows.
     let reason = finding
         .text
         .strip_prefix(&format!("{} is {}: ", finding.what, finding.class))
         .unwrap_or(&finding.text);
-    let is_about_it = |it: &&EventRecord| {
-        it.node.as_str() == node && it.fields.get("path").is_some_and(|path| *path == *finding.what)
+    let concerns_file = |event: &&EventRecord| {
+        event.node.as_str() == node && event.fields.get("path").is_some_and(|path| *path == *finding.what)
     };
-    let since = html! { @if let Some(event) = snapshot.events.iter().rfind(is_about_it) {
+    let since = html! { @if let Some(event) = snapshot.events.iter().rfind(concerns_file) {
         (date_and_time(&event.time.to_string()))
-        @if let Some(process) = event.fields.get("process").and_then(|it| it.as_str()) { span .quiet { "by " (process) } }
+        @if let Some(process) = event.fields.get("process").and_then(|value| value.as_str()) { span .quiet { "by " (process) } }
     } };
     vec![
         html! { code { (finding.what) } },
@@ -100,14 +103,14 @@ fn obstacle<'n>(node: &'n NodeShown, path: &str, kind: &str) -> Option<&'n NotRe
     node.not_ready
         .iter()
         .chain(&node.lowered)
-        .find(|it| it.kind == kind && [path, kind].contains(&&*resource_path(it)))
+        .find(|entry| entry.kind == kind && [path, kind].contains(&&*resource_path(entry)))
 }
 
 fn readiness(snapshot: &Snapshot) -> Markup {
     let (nodes, groups) = (&snapshot.status.nodes, &snapshot.status.groups);
     let all = groups
         .iter()
-        .flat_map(|group| group.resources.iter().map(|it| (format!("{}/{}", group.name, it.name), &it.kind)));
+        .flat_map(|group| group.resources.iter().map(|resource| (format!("{}/{}", group.name, resource.name), &resource.kind)));
     let mut all: Vec<_> = all.collect();
     all.sort_by_cached_key(|(path, kind)| nodes.iter().all(|node| obstacle(node, path, kind).is_none()));
     let rows = all.iter().take(ROWS_MAX).map(|(path, kind)| {
@@ -117,7 +120,7 @@ fn readiness(snapshot: &Snapshot) -> Markup {
     let headings: Vec<&str> =
         ["Resource"].into_iter().chain(nodes.iter().map(|node| node.name.as_str())).collect();
     html! {
-        @if all.len() > ROWS_MAX { p .quiet { (ROWS_MAX) " of " (all.len()) ", those with an obstacle first" } }
+        @if all.len() > ROWS_MAX { p .quiet { "Showing " (ROWS_MAX) " of " (all.len()) " resources, problems first" } }
         (table(&headings, rows))
     }
 }

@@ -1,4 +1,4 @@
-//! What happened, and the cause and remedy of each event.
+//! The Events page, event lists for other pages, and the page with an event's cause and remedy.
 
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card};
@@ -9,10 +9,10 @@ use events::Entry;
 use maud::{Markup, html};
 use model::stored::EventRecord;
 
-/// Events at the foot of other pages.
+/// The number of recent events at the bottom of other pages.
 const LATEST: usize = 6;
 
-/// The page of the events that a query has found.
+/// Renders the Events page with the results of a query.
 #[must_use]
 pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
     let main = html! {
@@ -25,35 +25,37 @@ pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
             label { "Node " input name="node" size="10" value=[&query.node]; }
             button type="submit" { "Show" }
         }
-        div { @for silent in &found.silent { p .quiet { (silent.node) " is not heard: its latest events are missing." } } }
-        @if found.events.is_empty() { p { "No event matches." } } @else { (rows(found.events.iter().rev())) }
-        p .quiet { "Older ones: " code { "steadfast events --since 7d" } }
+        div { @for silent in &found.silent {
+            p .quiet { (silent.node) " is unreachable; its latest events are missing." }
+        } }
+        @if found.events.is_empty() { p { "No matching events." } } @else { (rows(found.events.iter().rev())) }
+        p .quiet { "For older events, run " code { "steadfast events --since 7d" } }
     };
     frame.page(Some(Section::Events), "Events", &main)
 }
 
-/// The latest events that are `wanted`, and a link to all of them.
+/// Renders the most recent events that satisfy `wanted`, and a link to the full list at `all`.
 pub(crate) fn latest(snapshot: &Snapshot, wanted: impl Fn(&&EventRecord) -> bool, all: &str) -> Markup {
-    // Each node reports the loss of another one in the same words.
+    // Skip consecutive duplicates: every node reports the loss of a peer with the same text.
     let mut newer = "";
     let events = snapshot
         .events
         .iter()
         .rev()
         .filter(wanted)
-        .filter(|it| std::mem::replace(&mut newer, &it.text) != it.text)
+        .filter(|event| std::mem::replace(&mut newer, &event.text) != event.text)
         .take(LATEST);
-    html! { section { h2 { "Lately" } (rows(events)) p { a href=(all) { "All events" } } } }
+    html! { section { h2 { "Recent events" } (rows(events)) p { a href=(all) { "All events" } } } }
 }
 
 const LEVELS: [(&str, &str); 4] = [
-    ("information", "everything"),
-    ("warning", "warnings and worse"),
-    ("error", "errors and worse"),
-    ("critical", "the critical ones"),
+    ("information", "all"),
+    ("warning", "warning and above"),
+    ("error", "error and above"),
+    ("critical", "critical only"),
 ];
 
-/// Events, one in a row, with the date above the first of each day.
+/// Renders one row per event, with the date above the first event of each day.
 pub(crate) fn rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Markup {
     let mut day = String::new();
     html! {
@@ -83,7 +85,7 @@ fn mark(level: &str) -> Mark {
     }
 }
 
-/// The page about one kind of event. `plan` is the one behind an event about a group, with its steps.
+/// Renders the page that explains an event id. For a group event, `plan` is the plan that caused it, with its steps.
 #[must_use]
 pub fn explained(
     frame: &Frame,
@@ -97,8 +99,8 @@ pub fn explained(
         p .lead { (entry.name) ", " (entry.level.as_str()) }
         (card("Cause", &html! { p { (prose(entry.cause)) } h2 { "Remedy" } p { (prose(entry.remedy)) } }))
         @if let Some((plan, steps)) = plan {
-            (card("The plan of that moment", &html! {
-                p { "Made by " (plan.node) " at " (date_and_time(&plan.time)) ": " (prose(&plan.cause)) }
+            (card("Plan at the time of the event", &html! {
+                p { "Computed by " (plan.node) " at " (date_and_time(&plan.time)) ": " (prose(&plan.cause)) }
                 ol { @for step in steps { li { (prose(step)) } } }
                 pre { "steadfast plan --history" }
             }))

@@ -1,4 +1,4 @@
-//! What all pages have in common: navigation, who speaks, and what is shown when that node is gone.
+//! The layout shared by all pages: navigation, the serving node, and the banner shown when that node is unreachable.
 
 use crate::marks::Mark;
 use crate::words::{address, prose, time_of_day};
@@ -7,18 +7,18 @@ use api::verb::Verb;
 use maud::{DOCTYPE, Markup, html};
 use model::stored::Role;
 
-/// Where a page belongs.
+/// The navigation section that a page belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Section {
-    /// The first page, and those of groups and nodes.
+    /// The overview, and the group and node pages.
     Overview,
-    /// Hypotheses.
+    /// Failure simulations.
     WhatIf,
     /// Events.
     Events,
-    /// Components, and the rollout that puts them right.
+    /// Components and rollouts.
     Components,
-    /// The declarative file and its forms.
+    /// The cluster configuration and its forms.
     Configuration,
     /// Credentials, tokens and sessions.
     Access,
@@ -29,21 +29,21 @@ pub enum Section {
 pub struct Frame {
     /// The cluster's name, if the node belongs to one.
     pub cluster: Option<String>,
-    /// The node that answers.
+    /// The node that serves the page.
     pub node: String,
-    /// When, RFC 3339.
+    /// The time of the data, in RFC 3339 format.
     pub as_of: String,
-    /// Who is signed in; nobody: only the page to sign in is shown.
+    /// The signed-in user. If `None`, only the sign-in page is shown.
     pub user: Option<String>,
     /// The user's role.
     pub role: Option<Role>,
-    /// Without a quorum nothing can be changed.
+    /// Whether the node has quorum. Without it, nothing can be changed.
     pub has_quorum: bool,
-    /// The rollout that is under way.
+    /// The rollout in progress.
     pub rollout: Option<RolloutShown>,
-    /// The consoles of the other nodes, by name.
+    /// The name and console URL of each other node.
     pub others: Vec<(String, String)>,
-    /// Changes with the style sheet and the script, so that browsers may keep them.
+    /// A value that changes with the style sheet and the script, so that browsers can cache both.
     pub version: String,
 }
 
@@ -53,23 +53,23 @@ impl Frame {
         self.has_quorum && self.role >= Some(verb.entry().role)
     }
 
-    /// Whether the user can change the file and the credentials now.
+    /// Whether the user can change the cluster configuration and the credentials now.
     pub(crate) fn allows_administration(&self) -> bool {
         self.has_quorum && self.role == Some(Role::Administrator)
     }
 
-    /// A button that opens the preview of a change; nothing if the user cannot make it.
+    /// Renders a button that opens the preview of a change, or nothing if the user cannot make that change.
     pub(crate) fn button(&self, verb: Verb, subject: &str, label: &str) -> Markup {
         let target = address("/console/do", &[("verb", &api::word(verb)), ("subject", subject)]);
         html! { @if self.allows(verb) { a .button href=(target) { (label) "…" } } }
     }
 
-    /// A page that follows the cluster.
+    /// Renders a page that updates live.
     pub(crate) fn page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
         self.document(section, title, &html! { main #main data-live { (main) } })
     }
 
-    /// A page that stays as it was loaded, because its user decides by it.
+    /// Renders a page that does not update, because the user bases a decision on its content.
     pub(crate) fn still_page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
         self.document(section, title, &html! { main #main { (main) } })
     }
@@ -99,15 +99,15 @@ impl Frame {
         }
     }
 
-    /// A page that says only why there is no other.
+    /// Renders an error page.
     #[must_use]
     pub fn problem(&self, problem: &api::Problem) -> Markup {
         let main = html! {
-            h1 { "That did not work." }
+            h1 { "The request failed." }
             (refusal(problem))
             p { a href="/console/" { "Back to the overview" } }
         };
-        self.still_page(None, "Problem", &main)
+        self.still_page(None, "Error", &main)
     }
 
     fn header(&self, section: Option<Section>, name: &str) -> Markup {
@@ -125,14 +125,14 @@ impl Frame {
                 strong { (name) }
                 @if self.user.is_some() {
                     nav aria-label="Pages" {
-                        @for (of, to, word) in entries {
-                            a href=(to) aria-current=[(section == Some(of)).then_some("page")] { (word) }
+                        @for (target, url, title) in entries {
+                            a href=(url) aria-current=[(section == Some(target)).then_some("page")] { (title) }
                         }
                     }
                 }
                 span .speaker {
                     (if self.has_quorum { Mark::Good } else { Mark::Bad }.shape())
-                    span { "as " (self.node) " sees it, " time { (time_of_day(&self.as_of)) } " UTC" }
+                    span { "served by " (self.node) ", " time { (time_of_day(&self.as_of)) } " UTC" }
                 }
                 @if let Some(user) = &self.user {
                     form method="post" action="/console/sign-out" {
@@ -144,15 +144,15 @@ impl Frame {
         }
     }
 
-    /// Shown by the script once this node is silent.
+    /// Renders the hidden banner that the script shows when this node stops responding.
     fn gone(&self) -> Markup {
         html! {
             div #gone role="alert" hidden {
                 p {
-                    strong { (self.node) " has not answered since " time {} " UTC." }
-                    " This page shows that moment."
+                    strong { (self.node) " has not responded since " time {} " UTC." }
+                    " This page shows the state at that time."
                     @if !self.others.is_empty() {
-                        " Go on at "
+                        " Continue on "
                         @for (index, (name, address)) in self.others.iter().enumerate() {
                             @if index > 0 { " or " }
                             a href=(address) { (name) }
@@ -165,7 +165,7 @@ impl Frame {
     }
 }
 
-/// A note that needs somebody.
+/// Renders a notice that needs the user's attention.
 #[must_use]
 pub fn notice(mark: Mark, title: &str, text: &str, action: &Markup) -> Markup {
     html! {
@@ -177,21 +177,21 @@ pub fn notice(mark: Mark, title: &str, text: &str, action: &Markup) -> Markup {
     }
 }
 
-/// The reason for which a request was refused, and the next step.
+/// Renders the reason why a request was refused, and the next step.
 pub(crate) fn refusal(problem: &api::Problem) -> Markup {
     let next = problem.next.as_ref().map(|next| format!("Next: `{next}`")).unwrap_or_default();
     html! { div role="alert" { (notice(Mark::Bad, &problem.message, &next, &html! {})) } }
 }
 
-/// A table whose rows begin with their names. On a narrow screen each row becomes a block. An empty heading is that of
-/// the buttons.
+/// Renders a table whose first column holds the row headers. On a narrow screen each row becomes a block. An empty
+/// heading marks the column of buttons.
 pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<Markup>>) -> Markup {
     let rows: Vec<_> = rows.into_iter().collect();
     html! {
         @if rows.is_empty() { p .quiet { "None." } } @else {
             div .scroll { table {
                 thead { tr { @for heading in headings {
-                    th scope="col" { @if heading.is_empty() { span .unseen { "Change" } } @else { (heading) } }
+                    th scope="col" { @if heading.is_empty() { span .unseen { "Actions" } } @else { (heading) } }
                 } } }
                 tbody { @for row in rows { tr { @for (index, (cell, heading)) in row.iter().zip(headings).enumerate() {
                     @if index == 0 { th scope="row" { (cell) } }
@@ -218,7 +218,7 @@ pub(crate) fn group_filter(filter: &str, shown: usize, all: usize) -> Markup {
     html! {
         @if shown < all || !filter.is_empty() {
             form .search method="get" role="search" {
-                label for="filter" { "Groups whose name has" }
+                label for="filter" { "Filter groups by name" }
                 input #filter type="search" name="groups" value=(filter) autocomplete="off";
                 button type="submit" { "Show" }
                 span .quiet { (shown) " of " (all) }

@@ -1,4 +1,4 @@
-//! A group: why it is where it is, how long a takeover waits, and its resources.
+//! The group page: the reasons for the group's placement, its takeover delay, and its resources.
 
 use crate::Snapshot;
 use crate::events::latest;
@@ -11,27 +11,27 @@ use api::{GroupOutlook, GroupShown, ProtectionState, ResourceShown, ResourceWait
 use maud::{Markup, html};
 use planner::verdicts::NodeVerdict;
 
-/// The page.
+/// Renders the group page.
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, group: &GroupShown, outlook: &GroupOutlook) -> Markup {
     let name = &group.name;
-    let place = group.owner.as_deref().map_or_else(String::new, |owner| format!(" on {owner}"));
+    let location = group.owner.as_deref().map_or_else(String::new, |owner| format!(" on {owner}"));
     let verdicts = outlook.nodes.iter().map(|verdict| verdict_row(frame, snapshot, group, verdict));
     let resources = group.resources.iter().map(|resource| resource_row(frame, snapshot, group, resource));
     let main = html! {
-        h1 { (name) " is " (group.state) (place) "." }
+        h1 { (name) " is " (group.state) (location) "." }
         p .lead { (prose(&group.reason)) }
         @if let Some(reason) = &group.degraded { p { (Mark::Warning.state("degraded")) " " (prose(reason)) } }
         p .verbs {
             (frame.button(Verb::Move, name, "Move"))
             @if group.state != "online" { (frame.button(Verb::Online, name, "Start")) }
             @if !snapshot.is_wanted_offline(group) { (frame.button(Verb::Offline, name, "Stop")) }
-            @if snapshot.group_view(group).is_some_and(|it| it.maintenance) {
+            @if snapshot.group_view(group).is_some_and(|view| view.maintenance) {
                 (frame.button(Verb::MaintenanceOff, if snapshot.in_maintenance { "" } else { name }, "End maintenance"))
             } @else { (frame.button(Verb::MaintenanceOn, name, "Begin maintenance")) }
             @if frame.allows_administration() { a href=(address("/console/configuration", &[("groups", name)])) { "Configure" } }
         }
-        (card("Why here, and why not elsewhere", &table(&["Node", "Part", "Why", ""], verdicts)))
+        (card("Placement", &table(&["Node", "Role", "Reason", ""], verdicts)))
         @if group.owner.is_some() { (card("If a node is lost", &takeover(group, &outlook.takeover))) }
         (card("Resources", &table(&["Resource", "Type", "State", ""], resources)))
         (latest(snapshot, |event| event.group() == Some(name), &address("/console/events", &[("group", name)])))
@@ -56,7 +56,7 @@ fn takeover(group: &GroupShown, waits: &[ResourceWait]) -> Markup {
         vec![html! { (wait.resource) }, prose(&wait.protection), sum, prose(&wait.shorter_with.join("; or "))]
     };
     html! {
-        @if let Some(forecast) = group.protection.as_ref().filter(|it| it.state != ProtectionState::Inactive) {
+        @if let Some(forecast) = group.protection.as_ref().filter(|outlook| outlook.state != ProtectionState::Inactive) {
             p { @match forecast.state {
                 ProtectionState::Protected => (Mark::Good.state("protected")),
                 ProtectionState::ByDesign => (Mark::Nothing.state("unprotected by design")),
@@ -66,7 +66,7 @@ fn takeover(group: &GroupShown, waits: &[ResourceWait]) -> Markup {
             @if let Some(command) = &forecast.next { p { "After that loss, run " code { (command) } "." } }
             @if let Some(remedy) = &forecast.remedy { p { "Remedy: " (prose(remedy)) "." } }
         }
-        (table(&["Resource", "Protection", "Wait", "Shorter with"], waits.iter().map(row)))
+        (table(&["Resource", "Protection", "Wait", "To shorten the wait"], waits.iter().map(row)))
     }
 }
 
@@ -83,7 +83,7 @@ fn resource_row(
         _ => Mark::Ready,
     };
     let path = format!("{}/{}", group.name, resource.name);
-    let failures = snapshot.group_view(group).into_iter().flat_map(|known| &known.failures);
+    let failures = snapshot.group_view(group).into_iter().flat_map(|view| &view.failures);
     let failures = failures.filter(|failure| failure.resource.as_str() == resource.name).count();
     let state = html! {
         (mark.state(&resource.state))

@@ -1,4 +1,4 @@
-//! The two sentences at the top of the overview: is anything down, and what would the next failure do?
+//! The two sentences at the top of the overview: the current state, and the effect of the next failure.
 
 use crate::Snapshot;
 use crate::words::{at_most, list};
@@ -6,7 +6,7 @@ use api::{GroupShown, LossOutcome, NodeLoss, Phase, ProtectionState, Status};
 use planner::Takeover;
 use std::collections::BTreeMap;
 
-/// The headline, and the sentence below it.
+/// Returns the headline and the sentence below it.
 pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
     let status = &snapshot.status;
     match status.standing.phase {
@@ -15,42 +15,42 @@ pub(crate) fn headline(snapshot: &Snapshot) -> (String, String) {
             takeovers(snapshot).unwrap_or_else(|| (groups(snapshot), next_failure(snapshot)))
         }
         Phase::Member | Phase::NoQuorum => (
-            format!("{} hears no leader.", status.node),
-            "Until one is elected, it knows only its own groups.".to_owned(),
+            format!("{} cannot reach a leader.", status.node),
+            "Until a leader is elected, this node knows only the state of its own groups.".to_owned(),
         ),
-        _ => ("This node takes no part.".to_owned(), status.standing.text.clone()),
+        _ => ("This node is not participating in a cluster.".to_owned(), status.standing.text.clone()),
     }
 }
 
-/// A sentence about the groups that meet a condition, with its predicate for one and for several.
+/// Builds a sentence about the groups that meet a condition, from its singular and plural predicates.
 fn sentence(
     status: &Status,
     meets: impl Fn(&GroupShown) -> bool,
-    [one, several]: [&str; 2],
+    [singular, plural]: [&str; 2],
 ) -> Option<String> {
     let names: Vec<&str> =
-        status.groups.iter().filter(|group| meets(group)).map(|it| it.name.as_str()).collect();
-    (!names.is_empty()).then(|| format!("{} {}.", list(&names), if names.len() == 1 { one } else { several }))
+        status.groups.iter().filter(|group| meets(group)).map(|group| group.name.as_str()).collect();
+    (!names.is_empty()).then(|| format!("{} {}.", list(&names), if names.len() == 1 { singular } else { plural }))
 }
 
 fn takeovers(snapshot: &Snapshot) -> Option<(String, String)> {
     let status = &snapshot.status;
     let lost = |group: &GroupShown| snapshot.lost_copy(group).filter(|_| group.state != "online");
-    let needs_person = |group: &GroupShown| {
+    let needs_confirmation = |group: &GroupShown| {
         let about = format!("group {} ", group.name);
         status
             .alarms
             .iter()
-            .any(|it| it.event == events::TakeoverNotSafe::ENTRY.id && it.text.starts_with(&about))
+            .any(|alarm| alarm.event == events::TakeoverNotSafe::ENTRY.id && alarm.text.starts_with(&about))
     };
-    if let Some(headline) = sentence(status, needs_person, ["waits for you", "wait for you"]) {
+    if let Some(headline) = sentence(status, needs_confirmation, ["needs confirmation", "need confirmation"]) {
         return Some((
             headline,
-            "A node is lost and may still be running. Switch it off, then confirm that.".to_owned(),
+            "A node is lost and may still be running. Power it off, then confirm that it is down.".to_owned(),
         ));
     }
-    let is_moving = |it: &GroupShown| {
-        lost(it).is_some() && (it.state == "pending" || it.if_lost.as_ref().is_some_and(|it| it.fenced))
+    let is_moving = |group: &GroupShown| {
+        lost(group).is_some() && (group.state == "pending" || group.if_lost.as_ref().is_some_and(|loss| loss.fenced))
     };
     let headline = sentence(status, is_moving, ["is being taken over", "are being taken over"])?;
     let free_at = |group| match lost(group)?.takeover {
@@ -64,31 +64,31 @@ fn takeovers(snapshot: &Snapshot) -> Option<(String, String)> {
         .max()
         .map(|at| at.saturating_sub(snapshot.inputs.view.now.unix_ms));
     let more = match left_ms {
-        Some(ms @ 1..) => format!("The wait for the lost node ends in {}.", at_most(ms)),
-        _ => "The start follows as soon as the lost node is known to run nothing.".to_owned(),
+        Some(ms @ 1..) => format!("The takeover delay ends in {}.", at_most(ms)),
+        _ => "The takeover starts as soon as the lost node is known to run no groups.".to_owned(),
     };
     Some((headline, more))
 }
 
 fn groups(snapshot: &Snapshot) -> String {
     let status = &snapshot.status;
-    let is_down = |it: &GroupShown| {
-        !["online", "pending"].contains(&it.state.as_str()) && !snapshot.is_wanted_offline(it)
+    let is_down = |group: &GroupShown| {
+        !["online", "pending"].contains(&group.state.as_str()) && !snapshot.is_wanted_offline(group)
     };
     let stopped =
-        || sentence(status, |it| it.state != "online", ["was stopped on request", "were stopped on request"]);
+        || sentence(status, |group| group.state != "online", ["was stopped on request", "were stopped on request"]);
     sentence(status, is_down, ["is down", "are down"])
         .or_else(|| {
             sentence(
                 status,
-                |it| it.state == "pending" && !snapshot.is_wanted_offline(it),
+                |group| group.state == "pending" && !snapshot.is_wanted_offline(group),
                 ["is starting", "are starting"],
             )
         })
-        .or_else(|| sentence(status, |it| it.degraded.is_some(), ["is degraded", "are degraded"]))
+        .or_else(|| sentence(status, |group| group.degraded.is_some(), ["is degraded", "are degraded"]))
         .or_else(|| stopped().map(|stopped| format!("Nothing has failed; {stopped}")))
         .unwrap_or_else(|| {
-            if status.groups.is_empty() { "Ready for the first group." } else { "Everything runs." }
+            if status.groups.is_empty() { "No groups are configured yet." } else { "All groups are online." }
                 .to_owned()
         })
 }
@@ -98,14 +98,14 @@ fn without_quorum(status: &Status) -> (String, String) {
     let missing: Vec<&str> = quorum.missing.iter().map(String::as_str).collect();
     (
         format!(
-            "{} sees {} of {} votes, and has stopped what it ran.",
+            "{} has no quorum ({} of {} votes) and has stopped its groups.",
             status.node, quorum.present, quorum.votes
         ),
-        format!("It cannot know what runs on {}. Nothing can be changed from here.", list(&missing)),
+        format!("The state of {} is unknown. No changes can be made from this node.", list(&missing)),
     )
 }
 
-/// The forecast of all groups, in one sentence.
+/// Summarizes the forecast of all groups in one sentence.
 fn next_failure(snapshot: &Snapshot) -> String {
     let Status { groups, nodes, quorum, .. } = &snapshot.status;
     let mut down_by_node: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -132,15 +132,15 @@ fn next_failure(snapshot: &Snapshot) -> String {
         _ if nodes.len() == 1 => "There is no other node that could take over.".to_owned(),
         _ if snapshot.in_maintenance => "Maintenance mode is on: no group would be taken over.".to_owned(),
         _ if quorum.votes > 1 && quorum.present == quorum.needed => {
-            "If one more vote is lost, everything stops.".to_owned()
+            "If one more vote is lost, the cluster loses quorum and all groups stop.".to_owned()
         }
         [] if groups.iter().any(|group| group.protection.is_none()) => {
             "The leader has no forecast yet.".to_owned()
         }
-        [] => "The loss of any one node would be survived.".to_owned(),
-        [one] => format!("One loss would not be survived: {one}."),
+        [] => "The cluster would survive the loss of any one node.".to_owned(),
+        [only] => format!("One node is a single point of failure: {only}."),
         several => format!(
-            "{} losses would not be survived: {}.",
+            "{} nodes are single points of failure: {}.",
             several.len(),
             several[..several.len().min(3)].join("; ")
         ),

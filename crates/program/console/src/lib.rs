@@ -1,12 +1,12 @@
-//! The pages of the web console: pure functions from what a node knows to HTML.
+//! The pages of the web console, as pure functions from a node's view of the cluster to HTML.
 //!
-//! * [`frame`]: what all pages have in common.
-//! * [`Snapshot`]: one moment of the cluster, which most pages show.
+//! * [`frame`]: the layout shared by all pages.
+//! * [`Snapshot`]: the state of the cluster at one point in time, which most pages show.
 //! * [`overview`], [`group`], [`node`], [`events`], [`components`], [`rollout`], [`what_if`], [`access`],
-//!   [`configuration`]: one page each. [`metrics`]: the same for Prometheus.
-//! * [`verb`]: the preview of a change, and its outcome. [`sign_in`]: the page for those who are not signed in.
+//!   [`configuration`]: one page each. [`metrics`]: the same state for Prometheus.
+//! * [`verb`]: the preview of a change, and its outcome. [`sign_in`]: the sign-in page.
 //!
-//! Every text goes through `maud`, which escapes it. All pages work without a script; with it, a page follows the cluster.
+//! All text passes through `maud`, which escapes it. Every page works without JavaScript; the script adds live updates.
 
 pub mod access;
 pub mod components;
@@ -37,7 +37,7 @@ pub const STYLE: &str = include_str!("../assets/console.css");
 /// The script.
 pub const SCRIPT: &str = include_str!("../assets/console.js");
 
-/// The picture on a browser's tab.
+/// The favicon.
 pub const ICON: &str = include_str!("../assets/icon.svg");
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Marks: each state has a shape of its own, beside its colour and its word.
+//! Status icons. Each state has its own shape, in addition to its colour and label.
 
 use maud::{Markup, html};
 use planner::verdicts::Part;
@@ -6,17 +6,17 @@ use planner::verdicts::Part;
 /// A state, as a shape and a colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// A filled circle: it runs, it is there.
+    /// A filled circle: running or present.
     Good,
-    /// An arrow in a circle: it is next.
+    /// An arrow in a circle: next in line, or in progress.
     Next,
-    /// An empty circle: it could.
+    /// An empty circle: ready.
     Ready,
-    /// A triangle: somebody should look.
+    /// A triangle: needs attention.
     Warning,
-    /// A cross in a square: it is down.
+    /// A cross in a square: down or failed.
     Bad,
-    /// A dash: it is of no concern.
+    /// A dash: not applicable.
     Nothing,
 }
 
@@ -33,7 +33,7 @@ impl From<Part> for Mark {
 }
 
 impl Mark {
-    /// The class of elements in its colour.
+    /// The CSS class that sets the colour.
     #[must_use]
     pub fn class(self) -> &'static str {
         match self {
@@ -46,18 +46,18 @@ impl Mark {
         }
     }
 
-    /// The shape. A word stands beside it, so readers of the screen pass over it.
+    /// Renders the icon. It is hidden from screen readers, because a label accompanies it.
     #[must_use]
     pub fn shape(self) -> Markup {
         html! { svg class={ "mark " (self.class()) } aria-hidden="true" { use href={ "#" (self.class()) } {} } }
     }
 
-    /// The shape with its word.
-    pub(crate) fn state(self, word: &str) -> Markup {
-        html! { span class={ "state " (self.class()) } { (self.shape()) (word) } }
+    /// Renders the icon with a label.
+    pub(crate) fn state(self, label: &str) -> Markup {
+        html! { span class={ "state " (self.class()) } { (self.shape()) (label) } }
     }
 
-    /// The drawings of all shapes, once on each page.
+    /// Renders the SVG definitions of all icons, which each page includes once.
     pub(crate) fn symbols() -> Markup {
         let all = [Self::Good, Self::Next, Self::Ready, Self::Warning, Self::Bad, Self::Nothing];
         html! { svg .unseen aria-hidden="true" { @for mark in all { (mark.symbol()) } } }

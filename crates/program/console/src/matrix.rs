@@ -1,4 +1,4 @@
-//! The table of groups and nodes: where each group runs, and the part of every other node.
+//! The table of groups and nodes: where each group runs, and the role of every other node.
 
 use crate::Snapshot;
 use crate::frame::{Frame, name_link};
@@ -10,7 +10,7 @@ use api::{GroupShown, NodeShown, NodeState, ProtectionState, UpDown};
 use maud::{Markup, html};
 use planner::verdicts::{GroupVerdicts, NodeVerdict, Part};
 
-/// More nodes do not fit beside each other: then the columns are the parts that nodes play.
+/// The maximum number of node columns. Larger clusters get one column per role instead.
 const COLUMNS_MAX: usize = 8;
 
 const PARTS: [(Part, &str); 4] = [
@@ -20,7 +20,7 @@ const PARTS: [(Part, &str); 4] = [
     (Part::NotReady, "Not ready"),
 ];
 
-/// The table. `supposed` are the failures under which the snapshot holds; with any, there are no buttons.
+/// Renders the table. `supposed` lists the simulated failures behind the snapshot; a simulation has no buttons.
 pub(crate) fn matrix(
     frame: &Frame,
     snapshot: &Snapshot,
@@ -28,7 +28,7 @@ pub(crate) fn matrix(
     supposed: &[String],
 ) -> Markup {
     let (nodes, is_real) = (&snapshot.status.nodes, supposed.is_empty());
-    let group_of = |of: &GroupVerdicts| snapshot.status.groups.iter().find(|it| it.name == of.group.as_str());
+    let group_of = |placement: &GroupVerdicts| snapshot.status.groups.iter().find(|group| group.name == placement.group.as_str());
     html! {
         @if nodes.len() > COLUMNS_MAX {
             ul .nodes { @for node in nodes { li { (node_heading(frame, snapshot, node, supposed)) } } }
@@ -41,13 +41,13 @@ pub(crate) fn matrix(
                         th .node .lost[node.state == NodeState::Down] scope="col" { (node_heading(frame, snapshot, node, supposed)) }
                     }
                 }
-                @if is_real { th scope="col" { "A takeover waits" } th scope="col" { span .unseen { "Change" } } }
+                @if is_real { th scope="col" { "Takeover delay" } th scope="col" { span .unseen { "Actions" } } }
             } }
-            tbody { @for (group, of) in verdicts.iter().filter_map(|of| Some((group_of(of)?, of))) {
+            tbody { @for (group, placement) in verdicts.iter().filter_map(|placement| Some((group_of(placement)?, placement))) {
                 tr id={ "group-" (group.name) } {
                     th scope="row" { (group_heading(snapshot, group)) }
-                    @if nodes.len() > COLUMNS_MAX { @for (part, heading) in PARTS { (part_cell(of, part, heading)) } }
-                    @else { @for verdict in &of.nodes { (node_cell(snapshot, group, verdict)) } }
+                    @if nodes.len() > COLUMNS_MAX { @for (part, heading) in PARTS { (part_cell(placement, part, heading)) } }
+                    @else { @for verdict in &placement.nodes { (node_cell(snapshot, group, verdict)) } }
                     @if is_real {
                         td data-label="Takeover" { @if snapshot.inputs.leads { (takeover_wait(group)) } }
                         td .buttons {
@@ -62,13 +62,13 @@ pub(crate) fn matrix(
 }
 
 fn group_heading(snapshot: &Snapshot, group: &GroupShown) -> Markup {
-    let resources: Vec<&str> = group.resources.iter().map(|one| one.name.as_str()).collect();
+    let resources: Vec<&str> = group.resources.iter().map(|resource| resource.name.as_str()).collect();
     html! {
         (name_link("group", &group.name)) " "
         @if snapshot.is_wanted_offline(group) { span .tag { "stopped" } }
         @else if ["offline", "failed", "partial"].contains(&group.state.as_str()) { (Mark::Bad.state("down")) }
         @else if group.degraded.is_some() { (Mark::Warning.state("degraded")) }
-        @if snapshot.group_view(group).is_some_and(|it| it.maintenance) { " " span .tag { "maintenance" } }
+        @if snapshot.group_view(group).is_some_and(|view| view.maintenance) { " " span .tag { "maintenance" } }
         span .quiet { (resources.join(", ")) }
     }
 }
@@ -80,7 +80,7 @@ fn takeover_wait(group: &GroupShown) -> Markup {
             (ProtectionState::Inactive, _) => {}
             (ProtectionState::Unprotected, _) => (Mark::Warning.state("unprotected")),
             (ProtectionState::ByDesign, _) => {
-                @if forecast.next.is_some() { "for " strong { "a person" } } @else { "no automatic takeover" }
+                @if forecast.next.is_some() { "until " strong { "confirmed" } } @else { "no automatic takeover" }
                 span .quiet { "unprotected by design" }
             }
             (ProtectionState::Protected, Some(ms)) => {
@@ -89,34 +89,34 @@ fn takeover_wait(group: &GroupShown) -> Markup {
                 span .quiet { (protection(group)) }
             }
             (ProtectionState::Protected, None) => {
-                @if forecast.successor.is_some() { "for its " strong { "fence device" } }
-                @else { "not at all" span .quiet { "other instances continue" } }
+                @if forecast.successor.is_some() { "until " strong { "fenced" } }
+                @else { "no delay" span .quiet { "other instances continue" } }
             }
         }
     }
 }
 
 fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeShown, supposed: &[String]) -> Markup {
-    let (all, up) = (node.networks.len(), node.networks.iter().filter(|it| it.state == UpDown::Up).count());
+    let (all, up) = (node.networks.len(), node.networks.iter().filter(|network| network.state == UpDown::Up).count());
     let (mark, state) = match node.state {
         NodeState::Up if up < all => (Mark::Warning, format!("up, {up} of {all} networks")),
         NodeState::Up if all > 1 => (Mark::Good, format!("up, {all} networks")),
         NodeState::Up => (Mark::Good, "up".to_owned()),
-        NodeState::Down if !frame.has_quorum => (Mark::Bad, "not heard".to_owned()),
+        NodeState::Down if !frame.has_quorum => (Mark::Bad, "unreachable".to_owned()),
         NodeState::Down | NodeState::Isolated => (Mark::Bad, node_state(node.state).to_owned()),
         other => (Mark::Warning, node_state(other).to_owned()),
     };
-    let question = if supposed.is_empty() { "What if it fails?" } else { "And this one too?" };
+    let question = if supposed.is_empty() { "What if it fails?" } else { "What if it also fails?" };
     html! {
         (name_link("node", &node.name))
-        @if snapshot.status.leader.as_ref() == Some(&node.name) { " " span .tag { "leads" } }
+        @if snapshot.status.leader.as_ref() == Some(&node.name) { " " span .tag { "leader" } }
         span .quiet { (mark.shape()) (state) }
         span .links {
             @if mark != Mark::Bad { a href=(address_with(supposed, &format!("node:{}=down", node.name))) { (question) } }
             @if supposed.is_empty() { @match node.state {
                 NodeState::Up => (frame.button(Verb::Drain, &node.name, "Drain")),
                 NodeState::Paused | NodeState::Draining => (frame.button(Verb::Resume, &node.name, "Resume")),
-                NodeState::Down => (frame.button(Verb::ConfirmDown, &node.name, "It is off")),
+                NodeState::Down => (frame.button(Verb::ConfirmDown, &node.name, "Confirm down")),
                 _ => {}
             } }
         }
@@ -131,7 +131,7 @@ fn is_down(snapshot: &Snapshot, verdict: &NodeVerdict) -> bool {
         .any(|node| node.name == verdict.node.as_str() && node.state == NodeState::Down)
 }
 
-/// The part of a node, as a mark and in words.
+/// Returns the icon and label for a node's role in a group.
 pub(crate) fn part_words(
     snapshot: &Snapshot,
     group: &GroupShown,
@@ -140,7 +140,7 @@ pub(crate) fn part_words(
     let owns =
         group.owner.iter().flat_map(|owners| owners.split(", ")).any(|owner| owner == verdict.node.as_str());
     let is_own = verdict.node.as_str() == snapshot.status.node;
-    let mut copies = snapshot.group_view(group).into_iter().flat_map(|known| &known.copies);
+    let mut instances = snapshot.group_view(group).into_iter().flat_map(|view| &view.copies);
     match (verdict.part, group.state.as_str()) {
         _ if !snapshot.inputs.leads && !is_own => {
             (Mark::Nothing, if owns { "last known here" } else { "unknown" })
@@ -152,39 +152,39 @@ pub(crate) fn part_words(
                 (Mark::Nothing, "lost")
             }
         }
-        (_, "online") if copies.any(|copy| copy.primary && copy.node == verdict.node) => {
+        (_, "online") if instances.any(|instance| instance.primary && instance.node == verdict.node) => {
             (Mark::Good, "primary here")
         }
         (_, "online") if owns => (Mark::Good, "runs here"),
         _ if !snapshot.inputs.leads => (Mark::Nothing, "not here"),
         (Part::Has, "online" | "pending") => (Mark::Next, "starts here"),
-        (Part::Has, "offline") => (Mark::Ready, "belongs here"),
+        (Part::Has, "offline") => (Mark::Ready, "assigned here"),
         (Part::Has, _) => (Mark::Bad, "failed here"),
         (Part::TakesOver, _) => (Mark::Next, "takes over"),
         (Part::Ready, _) => (Mark::Ready, "ready"),
         (Part::NotReady, _) => (Mark::Warning, "not ready"),
-        (Part::Barred, _) => (Mark::Nothing, "may not"),
+        (Part::Barred, _) => (Mark::Nothing, "not allowed"),
     }
 }
 
 fn node_cell(snapshot: &Snapshot, group: &GroupShown, verdict: &NodeVerdict) -> Markup {
     let (mark, word) = part_words(snapshot, group, verdict);
-    // `/usr/lib/libpq.so.5 is older: …` becomes `libpq.so.5 is older`; the node's page has all of it.
+    // Shorten `/usr/lib/libpq.so.5 is older: …` to `libpq.so.5 is older`. The node page shows the full reason.
     let cause = verdict.reason.split(": ").next().unwrap_or_default();
     let cause = cause.rsplit_once('/').filter(|_| cause.starts_with('/')).map_or(cause, |(_, rest)| rest);
     let class =
-        [(mark == Mark::Good, "here"), (is_down(snapshot, verdict), "lost")].into_iter().find(|it| it.0);
+        [(mark == Mark::Good, "here"), (is_down(snapshot, verdict), "lost")].into_iter().find(|choice| choice.0);
     html! {
-        td class=[class.map(|it| it.1)] data-label=(verdict.node) {
+        td class=[class.map(|choice| choice.1)] data-label=(verdict.node) {
             (mark.state(word))
             @if mark == Mark::Warning { a .cause href={ "/console/node/" (verdict.node) } { (cause) } }
         }
     }
 }
 
-fn part_cell(of: &GroupVerdicts, part: Part, heading: &str) -> Markup {
+fn part_cell(placement: &GroupVerdicts, part: Part, heading: &str) -> Markup {
     let names: Vec<&str> =
-        of.nodes.iter().filter(|one| one.part == part).map(|one| one.node.as_str()).collect();
+        placement.nodes.iter().filter(|verdict| verdict.part == part).map(|verdict| verdict.node.as_str()).collect();
     html! {
         td .here[part == Part::Has && !names.is_empty()] data-label=(heading) {
             @if names.is_empty() { span .quiet { "none" } } @else { (Mark::from(part).state(&list(&names))) }

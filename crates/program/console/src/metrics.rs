@@ -1,4 +1,4 @@
-//! Metrics in the text format of Prometheus. All are gauges of the cluster as one node sees it.
+//! Metrics in the Prometheus text format. All are gauges that reflect one node's view of the cluster.
 
 use api::{RolloutShown, Status, UpDown, word};
 use model::stored::ClusterState;
@@ -10,7 +10,7 @@ const PROTECTION_STATES: [&str; 4] = ["protected", "unprotected", "by-design", "
 const NODE_STATES: [&str; 7] = ["up", "down", "joining", "paused", "draining", "maintenance", "isolated"];
 const ROLLOUT_STATES: [&str; 6] = ["running", "paused", "aborting", "failed", "aborted", "finished"];
 
-/// The text so far, and the metric to which samples are added.
+/// The output so far, and the metric to which samples are currently added.
 struct Exposition<'s> {
     text: String,
     cluster: &'s str,
@@ -33,10 +33,10 @@ impl Exposition<'_> {
         let _ = writeln!(self.text, "}} {value}");
     }
 
-    /// One sample for each state, of which the present one is 1.
-    fn states(&mut self, label: (&str, &str), all: &[&str], present: &str) {
+    /// Adds one sample per state: 1 for the current state, and 0 for the others.
+    fn states(&mut self, label: (&str, &str), all: &[&str], current: &str) {
         for state in all {
-            self.sample(&[label, ("state", state)], u8::from(*state == present));
+            self.sample(&[label, ("state", state)], u8::from(*state == current));
         }
     }
 }
@@ -45,7 +45,7 @@ fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
-/// All metrics. `rollout` is the one under way, or the last one.
+/// Renders all metrics. `rollout` is the rollout in progress, or else the most recent one.
 #[must_use]
 pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&RolloutShown>) -> String {
     let mut out =
@@ -60,18 +60,18 @@ pub fn exposition(status: &Status, state: &ClusterState, rollout: Option<&Rollou
 
 fn add_cluster(out: &mut Exposition<'_>, status: &Status) {
     let quorum = &status.quorum;
-    out.gauge("build_info", "The answering node and its version.")
+    out.gauge("build_info", "The responding node and its version.")
         .sample(&[("node", &status.node), ("version", &status.version)], 1);
-    out.gauge("leader", "1 if this node leads.")
+    out.gauge("leader", "1 if this node is the leader.")
         .sample(&[], u8::from(status.leader.as_ref() == Some(&status.node)));
     out.gauge("quorum", "1 if this node is part of a majority.").sample(&[], u8::from(quorum.has));
     out.gauge("quorum_votes", "Votes in the cluster.").sample(&[], quorum.votes);
-    out.gauge("quorum_votes_present", "Votes that this node hears.").sample(&[], quorum.present);
-    out.gauge("quorum_votes_needed", "Votes of a majority.").sample(&[], quorum.needed);
+    out.gauge("quorum_votes_present", "Votes reachable from this node.").sample(&[], quorum.present);
+    out.gauge("quorum_votes_needed", "Votes required for quorum.").sample(&[], quorum.needed);
     out.gauge("database_revision", "Revision of this node's cluster database.").sample(&[], status.revision);
     out.gauge("database_free_bytes", "Free space on the disk of the data directory.");
     status.database.free_bytes.into_iter().for_each(|bytes| out.sample(&[], bytes));
-    out.gauge("alarms", "Alarms that last, by event number and by the node that they are about.");
+    out.gauge("alarms", "Active alarms, by event id and affected node.");
     let mut alarms: BTreeMap<_, u32> = BTreeMap::new();
     status.alarms.iter().for_each(|alarm| *alarms.entry((alarm.event, &alarm.node)).or_default() += 1);
     for ((event, node), count) in alarms {
@@ -80,7 +80,7 @@ fn add_cluster(out: &mut Exposition<'_>, status: &Status) {
 }
 
 fn add_nodes(out: &mut Exposition<'_>, status: &Status) {
-    out.gauge("node_state", "1 for the present state of each node.");
+    out.gauge("node_state", "1 for the current state of each node.");
     status.nodes.iter().for_each(|node| out.states(("node", &node.name), &NODE_STATES, &word(node.state)));
     out.gauge("node_network_up", "1 if heartbeats arrive from this address of a node.");
     for node in &status.nodes {
@@ -95,14 +95,14 @@ fn add_nodes(out: &mut Exposition<'_>, status: &Status) {
     for node in &status.nodes {
         node.last_seen_ms.into_iter().for_each(|ms| out.sample(&[("node", &node.name)], seconds(ms)));
     }
-    out.gauge("lease_remaining_seconds", "Time left of this node's lease.");
+    out.gauge("lease_remaining_seconds", "Remaining time of this node's lease.");
     for node in &status.nodes {
         node.lease_remaining_ms.into_iter().for_each(|ms| out.sample(&[("node", &node.name)], seconds(ms)));
     }
 }
 
 fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
-    out.gauge("group_state", "1 for the present state of each group.");
+    out.gauge("group_state", "1 for the current state of each group.");
     status.groups.iter().for_each(|group| out.states(("group", &group.name), &GROUP_STATES, &group.state));
     out.gauge("group_wanted_online", "0 if a group was stopped on request.");
     for group in &state.spec.groups {
@@ -122,7 +122,7 @@ fn add_groups(out: &mut Exposition<'_>, status: &Status, state: &ClusterState) {
     }
     out.gauge(
         "group_takeover_bound_seconds",
-        "Longest wait before a takeover; +Inf if it needs a fence or a person.",
+        "Maximum takeover delay; +Inf if a takeover needs fencing or manual confirmation.",
     );
     for group in status.groups.iter().filter(|group| group.owner.is_some()) {
         let bound = group.takeover_bound_ms.map_or_else(|| "+Inf".to_owned(), |ms| seconds(ms).to_string());
@@ -150,7 +150,7 @@ fn add_forecast(out: &mut Exposition<'_>, status: &Status, state: &ClusterState)
     }
     out.gauge(
         "group_successor_wait_seconds",
-        "Wait before the node that would take a group over may start it.",
+        "Delay before the successor node may start a group.",
     );
     for (group, protection) in forecasts() {
         if let Some((successor, ms)) = protection.successor.as_ref().zip(protection.after_ms) {
@@ -168,16 +168,16 @@ fn add_components(
     state: &ClusterState,
     rollout: Option<&RolloutShown>,
 ) {
-    out.gauge("baseline_generation", "Number of the baseline; 0 without one.")
+    out.gauge("baseline_generation", "Generation of the baseline; 0 if there is none.")
         .sample(&[], status.baseline.generation.unwrap_or(0));
     out.gauge("components_differing", "Files of a node that differ from the baseline.");
     state.nodes.values().for_each(|node| out.sample(&[("node", node.name.as_str())], node.readiness.count));
     out.gauge("resources_not_ready", "Resources for which a node is not ready.");
     status.nodes.iter().for_each(|node| out.sample(&[("node", &node.name)], node.not_ready.len()));
-    out.gauge("rollout_state", "1 for the present state of the latest rollout.");
-    rollout.into_iter().for_each(|it| out.states(("purpose", &it.purpose), &ROLLOUT_STATES, &it.state));
-    let nodes = rollout.map_or(&[][..], |it| &it.nodes);
+    out.gauge("rollout_state", "1 for the current state of the latest rollout.");
+    rollout.into_iter().for_each(|latest| out.states(("purpose", &latest.purpose), &ROLLOUT_STATES, &latest.state));
+    let nodes = rollout.map_or(&[][..], |latest| &latest.nodes);
     out.gauge("rollout_nodes", "Nodes of the latest rollout.").sample(&[], nodes.len());
     out.gauge("rollout_nodes_done", "Nodes that the latest rollout has finished.")
-        .sample(&[], nodes.iter().filter(|it| it.state == "done").count());
+        .sample(&[], nodes.iter().filter(|node| node.state == "done").count());
 }

@@ -1,4 +1,4 @@
-//! A node: its networks and lease, its groups, and what it is not ready for.
+//! The node page: the node's networks, lease, groups and readiness.
 
 use crate::Snapshot;
 use crate::events::latest;
@@ -9,33 +9,33 @@ use api::verb::Verb;
 use api::{GroupShown, NodeShown, NodeState, NotReady, UpDown};
 use maud::{Markup, html};
 
-/// The page.
+/// Renders the node page.
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeShown) -> Markup {
     let name = &node.name;
     let is_here =
-        |group: &&GroupShown| group.owner.iter().flat_map(|it| it.split(", ")).any(|owner| owner == name);
+        |group: &&GroupShown| group.owner.iter().flat_map(|owners| owners.split(", ")).any(|owner| owner == name);
     let groups = snapshot.status.groups.iter().filter(is_here);
-    let groups = groups.map(|it| {
-        vec![name_link("group", &it.name), html! { (it.state) }, frame.button(Verb::Move, &it.name, "Move")]
+    let groups = groups.map(|group| {
+        vec![name_link("group", &group.name), html! { (group.state) }, frame.button(Verb::Move, &group.name, "Move")]
     });
     let main = html! {
         h1 { (name) " is " (node_state(node.state)) "." }
         p .lead {
             "Steadfast " (node.version) ", member since " (date_and_time(&node.joined))
-            @if node.voter { ", votes" }
-            @if let Some(domain) = &node.failure_domain { ", in " (domain) }
+            @if node.voter { ", voter" }
+            @if let Some(domain) = &node.failure_domain { ", failure domain " (domain) }
         }
         p .verbs { (buttons(frame, snapshot, node)) }
         (card("Readiness", &readiness(node)))
         (card("Groups", &table(&["Group", "State", ""], groups)))
         (card("Networks and lease", &html! { ul .plain {
             @for network in &node.networks { li {
-                @if network.state == UpDown::Up { (Mark::Good.state("up")) } @else { (Mark::Bad.state("silent")) }
+                @if network.state == UpDown::Up { (Mark::Good.state("up")) } @else { (Mark::Bad.state("down")) }
                 " " (network.address)
             } }
-            @if let Some(ms) = node.lease_remaining_ms { li { "Its lease had " (ms) " ms left." } }
-            @if let Some(ms) = node.last_seen_ms { li { "Its latest heartbeat was " (ms) " ms old." } }
+            @if let Some(ms) = node.lease_remaining_ms { li { "Lease remaining: " (ms) " ms" } }
+            @if let Some(ms) = node.last_seen_ms { li { "Last heartbeat: " (ms) " ms ago" } }
         } }))
         (latest(snapshot, |event| event.node.as_str() == name, &address("/console/events", &[("node", name)])))
     };
@@ -49,16 +49,16 @@ fn buttons(frame: &Frame, snapshot: &Snapshot, node: &NodeShown) -> Markup {
             NodeState::Up => { (button(Verb::Drain, "Drain")) (button(Verb::Pause, "Pause")) }
             NodeState::Paused => { (button(Verb::Drain, "Drain")) (button(Verb::Resume, "Resume")) }
             NodeState::Draining => (button(Verb::Resume, "Resume")),
-            NodeState::Down => (button(Verb::ConfirmDown, "It is off")),
+            NodeState::Down => (button(Verb::ConfirmDown, "Confirm down")),
             _ => {}
         }
-        @if snapshot.components.nodes.iter().any(|it| it.node == node.name && it.differ > 0) { (button(Verb::Repair, "Repair")) }
+        @if snapshot.components.nodes.iter().any(|entry| entry.node == node.name && entry.differ > 0) { (button(Verb::Repair, "Repair")) }
         (button(Verb::Evict, "Evict"))
         @if node.state != NodeState::Down { a href={ "/console/what-if?if=node:" (node.name) "=down" } { "What if it fails?" } }
     }
 }
 
-/// `GROUP/RESOURCE`, or the type if all of its resources are meant.
+/// Returns `GROUP/RESOURCE`, or the resource type if the entry applies to all resources of that type.
 pub(crate) fn resource_path(entry: &NotReady) -> String {
     match (&entry.group, &entry.resource) {
         (Some(group), Some(resource)) => format!("{group}/{resource}"),
@@ -66,10 +66,10 @@ pub(crate) fn resource_path(entry: &NotReady) -> String {
     }
 }
 
-/// The degree of readiness as a mark with its words.
+/// Renders the degree of readiness as an icon with a label.
 pub(crate) fn degree_state(entry: &NotReady) -> Markup {
     match entry.degree {
-        api::Degree::Lowered => Mark::Ready.state("others go first"),
+        api::Degree::Lowered => Mark::Ready.state("less preferred"),
         api::Degree::NotReady => Mark::Warning.state("not ready"),
         api::Degree::Unable => Mark::Bad.state("cannot run"),
     }
@@ -78,9 +78,9 @@ pub(crate) fn degree_state(entry: &NotReady) -> Markup {
 fn readiness(node: &NodeShown) -> Markup {
     let entries = node.not_ready.iter().chain(&node.lowered);
     let rows: Vec<_> =
-        entries.map(|it| vec![html! { (resource_path(it)) }, degree_state(it), prose(&it.reason)]).collect();
+        entries.map(|entry| vec![html! { (resource_path(entry)) }, degree_state(entry), prose(&entry.reason)]).collect();
     html! {
-        @if rows.is_empty() { p { (Mark::Good.state("It has reported no obstacle to any resource.")) } }
-        @else { (table(&["Resource", "Verdict", "Why"], rows)) }
+        @if rows.is_empty() { p { (Mark::Good.state("The node has reported no readiness problems.")) } }
+        @else { (table(&["Resource", "Readiness", "Reason"], rows)) }
     }
 }

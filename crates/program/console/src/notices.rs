@@ -1,4 +1,4 @@
-//! The known failures that match and the alarms, each with its cure as a button; and the page of a known failure.
+//! Notices for matching articles and for alarms, with buttons that fix them, and the article page.
 
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, notice};
@@ -8,10 +8,10 @@ use api::verb::{VERBS, Verb};
 use articles::{Article, Diagnosis, Evidence, Kind};
 use maud::{Markup, html};
 
-/// Notices that are open; the others are folded.
+/// The number of notices that are visible; the others are collapsed.
 const OPEN_MAX: usize = 3;
 
-/// All notices of the overview.
+/// Renders all notices of the overview.
 pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
     let status = &snapshot.status;
     let mut all = Vec::new();
@@ -22,21 +22,21 @@ pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
         let end = frame.button(Verb::MaintenanceOff, "", "End maintenance");
         all.push(notice(
             Mark::Warning,
-            "The cluster is in maintenance",
+            "The cluster is in maintenance mode",
             "Nothing is started, moved or taken over.",
             &end,
         ));
     }
     all.extend(snapshot.diagnoses.iter().map(|diagnosis| diagnosis_notice(frame, snapshot, diagnosis)));
-    let is_explained = |event| snapshot.diagnoses.iter().any(|it| it.article.events.contains(&event));
+    let is_explained = |event| snapshot.diagnoses.iter().any(|diagnosis| diagnosis.article.events.contains(&event));
     for alarm in status.alarms.iter().filter(|alarm| !is_explained(alarm.event)).take(50) {
-        let more = html! { a href={ "/console/events/" (alarm.event) } { "Why, and what to do" } };
-        all.push(notice(Mark::Warning, &format!("Alarm about {}", alarm.node), &alarm.text, &more));
+        let more = html! { a href={ "/console/events/" (alarm.event) } { "Cause and remedy" } };
+        all.push(notice(Mark::Warning, &format!("Alarm for {}", alarm.node), &alarm.text, &more));
     }
-    let (open, folded) = all.split_at(all.len().min(OPEN_MAX));
+    let (open, collapsed) = all.split_at(all.len().min(OPEN_MAX));
     html! {
         @for notice in open { (notice) }
-        @if !folded.is_empty() { details { summary { (folded.len()) " more" } @for notice in folded { (notice) } } }
+        @if !collapsed.is_empty() { details { summary { (collapsed.len()) " more" } @for notice in collapsed { (notice) } } }
     }
 }
 
@@ -45,11 +45,11 @@ fn evidence_line(evidence: &Evidence) -> String {
     format!("{node}{}", evidence.fact.text)
 }
 
-/// The groups that the node of a differing file cannot take, in a sentence.
+/// For a file that differs from the baseline, returns a sentence with the groups that its node is not ready for.
 fn consequence(snapshot: &Snapshot, evidence: &Evidence) -> Option<String> {
     let name = evidence.fact.node.as_ref().filter(|_| evidence.fact.kind == Kind::Finding)?;
     let node = snapshot.status.nodes.iter().find(|node| node.name == *name)?;
-    let mut groups: Vec<&str> = node.not_ready.iter().filter_map(|it| it.group.as_deref()).collect();
+    let mut groups: Vec<&str> = node.not_ready.iter().filter_map(|entry| entry.group.as_deref()).collect();
     groups.dedup();
     (!groups.is_empty()).then(|| format!("{name} is not ready for {}.", list(&groups)))
 }
@@ -65,16 +65,16 @@ fn diagnosis_notice(frame: &Frame, snapshot: &Snapshot, diagnosis: &Diagnosis) -
         consequence.into_iter().chain(diagnosis.evidence.iter().take(2).map(brief)).collect();
     lines
         .extend((diagnosis.evidence.len() > 2).then(|| format!("and {} more", diagnosis.evidence.len() - 2)));
-    // Later steps are for other cases, and need their text.
-    let cure = diagnosis.actions.first().and_then(|action| action.commands.first());
+    // Offer only the first step. Later steps apply to other cases and need their explanation.
+    let fix = diagnosis.actions.first().and_then(|action| action.commands.first());
     let actions = html! {
-        @if let Some(command) = cure { (command_button(frame, &command.0.join(" "))) }
-        a href={ "/console/article/" (diagnosis.article.id) } { "Why, and what to do" }
+        @if let Some(command) = fix { (command_button(frame, &command.0.join(" "))) }
+        a href={ "/console/article/" (diagnosis.article.id) } { "Cause and remedy" }
     };
     notice(Mark::Warning, &diagnosis.article.title, &lines.join("\n"), &actions)
 }
 
-/// The button that does the same as these arguments of `steadfast`, if there is one.
+/// Renders the button that is equivalent to these `steadfast` arguments, if there is one.
 fn command_button(frame: &Frame, arguments: &str) -> Markup {
     let arguments = arguments.trim_end_matches(" --reason WHY");
     let found = VERBS.iter().find_map(|entry| {
@@ -87,13 +87,13 @@ fn command_button(frame: &Frame, arguments: &str) -> Markup {
     frame.button(entry.verb, subject, &label)
 }
 
-/// The page of a known failure, with its evidence and its cure if it matches now.
+/// Renders an article, with the evidence and the resolution if it currently matches.
 #[must_use]
 pub fn article_page(frame: &Frame, snapshot: &Snapshot, article: &Article) -> Markup {
-    let diagnosis = snapshot.diagnoses.iter().find(|it| it.article.id == article.id);
+    let diagnosis = snapshot.diagnoses.iter().find(|diagnosis| diagnosis.article.id == article.id);
     let main = html! {
         h1 { (article.title) }
-        p .lead { "Known failure " (article.id) @if diagnosis.is_none() { ". It does not match now." } }
+        p .lead { "Known failure " (article.id) @if diagnosis.is_none() { ". It is not currently detected." } }
         (card("Cause", &html! { p { (prose(&article.cause)) } }))
         @if let Some(diagnosis) = diagnosis {
             (card("Evidence", &html! { ul .plain { @for evidence in diagnosis.evidence.iter().take(50) { li {

@@ -1,4 +1,4 @@
-//! The first page: is anything down, must somebody act, and what would the next failure do?
+//! The overview page: what is down, what needs action, and the effect of the next failure.
 
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, group_filter};
@@ -7,7 +7,7 @@ use crate::matrix::matrix;
 use crate::notices::notices;
 use maud::{Markup, html};
 
-/// The page, with the groups that have `filter` in their names.
+/// Renders the overview for the groups whose names contain `filter`.
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
     let (headline, more) = headline(snapshot);
@@ -18,7 +18,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
         p .lead { (more) }
         div { (notices(frame, snapshot)) }
         @if snapshot.status.groups.is_empty() { (first_group(frame)) } @else {
-            (card("Where every group runs, and where it would go", &html! {
+            (card("Group placement and failover targets", &html! {
                 (group_filter(filter, verdicts.len(), snapshot.status.groups.len()))
                 (matrix(frame, snapshot, verdicts, &[]))
             }))
@@ -41,5 +41,5 @@ fn first_group(frame: &Frame) -> Markup {
         }
         pre { "steadfast apply --file cluster.toml --dry-run\nsteadfast apply --file cluster.toml" }
     };
-    card("The first group", &content)
+    card("Create the first group", &content)
 }

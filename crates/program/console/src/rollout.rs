@@ -1,4 +1,4 @@
-//! A rollout: which node is at which stage, what it waits for, and why it has stopped.
+//! The rollout page: the stage of each node, what the rollout is waiting for, and why it stopped.
 
 use crate::frame::{Frame, Section, card, name_link, notice, table};
 use crate::marks::Mark;
@@ -7,11 +7,11 @@ use api::verb::Verb;
 use api::{RolloutNode, RolloutShown};
 use maud::{Markup, html};
 
-/// The page of the rollout that is under way, or of the last one.
+/// Renders the rollout in progress, or else the most recent one.
 #[must_use]
 pub fn page(frame: &Frame, rollout: Option<&RolloutShown>) -> Markup {
     let main = html! {
-        @match rollout { Some(rollout) => (details(frame, rollout)), None => h1 { "There was no rollout yet." } }
+        @match rollout { Some(rollout) => (details(frame, rollout)), None => h1 { "No rollout has run yet." } }
         p { a href="/console/components" { "Back to the components" } }
     };
     frame.page(Some(Section::Components), "Rollout", &main)
@@ -28,10 +28,10 @@ fn details(frame: &Frame, rollout: &RolloutShown) -> Markup {
     };
     html! {
         h1 aria-live="polite" { "The " (rollout.purpose) @if state == "failed" { " has " } @else { " is " } (state) "." }
-        p .lead { "Rollout " (rollout.id) ", begun " (date_and_time(&rollout.started)) " by " (rollout.by) "." }
+        p .lead { "Rollout " (rollout.id) ", started " (date_and_time(&rollout.started)) " by " (rollout.by) "." }
         div {
-            @if let Some(reason) = &rollout.reason { (notice(Mark::Warning, "It has stopped", reason, &html! {})) }
-            @for remark in &rollout.remarks { (notice(Mark::Warning, "Left for you", remark, &html! {})) }
+            @if let Some(reason) = &rollout.reason { (notice(Mark::Warning, "Rollout stopped", reason, &html! {})) }
+            @for remark in &rollout.remarks { (notice(Mark::Warning, "Manual action needed", remark, &html! {})) }
             @if let Some(at) = &rollout.at { p { (prose(at)) } }
         }
         p .verbs {
@@ -39,7 +39,7 @@ fn details(frame: &Frame, rollout: &RolloutShown) -> Markup {
             @if ["paused", "failed"].contains(&state) { (frame.button(Verb::RolloutResume, "", "Resume")) }
             @if ["running", "paused", "failed"].contains(&state) { (frame.button(Verb::RolloutAbort, "", "Abort")) }
         }
-        (card("Nodes, in their order", &table(&["Node", "Stage", "Differences"], rollout.nodes.iter().map(row))))
+        (card("Nodes in rollout order", &table(&["Node", "Stage", "Differences"], rollout.nodes.iter().map(row))))
     }
 }
 
@@ -52,7 +52,7 @@ fn stage_mark(node: &RolloutNode) -> Mark {
     }
 }
 
-/// The line at the top of every page.
+/// Renders the progress line at the top of every page.
 pub(crate) fn progress_line(rollout: &RolloutShown) -> Markup {
     html! {
         p .progress {

@@ -1,10 +1,10 @@
-//! The page for those who are not signed in.
+//! The sign-in page.
 
 use crate::frame::{Frame, card, notice};
 use crate::marks::Mark;
 use maud::{Markup, html};
 
-/// The page. The script sends a code that stands behind the `#` of the address by itself.
+/// Renders the sign-in page. If the URL fragment contains a sign-in code, the script submits it automatically.
 #[must_use]
 pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
     if frame.cluster.is_none() {
@@ -16,11 +16,11 @@ pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
         section .card {
             p { "On a node, as root, run:" }
             pre { "steadfast console" }
-            p { "and open the address that it prints. It is good once, for two minutes." }
+            p { "Then open the link that it prints. The link works once and expires after two minutes." }
         }
         section .card {
             form #sign-in method="post" action="/console/sign-in" {
-                label for="secret" { "Or give an API token, or the code behind the # of that address" }
+                label for="secret" { "Or enter an API token, or the code after the # in that link" }
                 input #secret type="password" name="secret" autocomplete="off" required;
                 button .primary type="submit" { "Sign in" }
             }
@@ -29,14 +29,14 @@ pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
     frame.still_page(None, "Sign in", &main)
 }
 
-/// Without a cluster there are no sessions, and nothing to keep secret.
+/// Renders setup instructions. Without a cluster there are no sessions and no data to protect.
 fn first_steps(frame: &Frame) -> Markup {
     let main = html! {
-        h1 { "This node belongs to no cluster yet." }
-        (card("The first steps", &html! {
+        h1 { "This node is not part of a cluster yet." }
+        (card("First steps", &html! {
             p { "Form a cluster on this node:" }
             pre { "steadfast init --name CLUSTER" }
-            p { "Or let it join one, with a token that " code { "steadfast token create" } " prints on a member:" }
+            p { "Or join an existing cluster, with a token from " code { "steadfast token create" } " on a member:" }
             pre { "steadfast join ADDRESS --token -" }
             p { "Then " code { "steadfast console" } " prints a link that signs you in." }
         }))

@@ -1,4 +1,4 @@
-//! One moment of the cluster, with the planner's judgement of it.
+//! The state of the cluster at one point in time, with the planner's verdicts.
 
 use api::{Components, GroupShown, PlanInputs, Status};
 use articles::Diagnosis;
@@ -6,34 +6,34 @@ use model::stored::EventRecord;
 use planner::verdicts::{GroupVerdicts, verdicts};
 use planner::{CopyView, GroupView, Standing};
 
-/// Groups on one page; a filter finds the others.
+/// The maximum number of groups on a page. The others are reachable through the filter.
 pub(crate) const GROUPS_MAX: usize = 50;
 
-/// Everything that pages show of one moment. All open pages share it.
+/// The data that pages show for one point in time. All open pages share one snapshot.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// The status, with the troubled groups first.
+    /// The status, with unhealthy groups first.
     pub status: Status,
-    /// The planner's input: the leader's if one answered.
+    /// The planner's input, from the leader if it responded.
     pub inputs: PlanInputs,
     /// The differences from the baseline that nodes have reported.
     pub components: Components,
-    /// The verdicts for the first groups.
+    /// The verdicts for the first `GROUPS_MAX` groups.
     pub verdicts: Vec<GroupVerdicts>,
     /// The latest events of all nodes, oldest first.
     pub events: Vec<EventRecord>,
     /// The known failures that match.
     pub diagnoses: Vec<Diagnosis>,
-    /// Whether `steadfast maintenance on` holds for the whole cluster.
+    /// Whether the whole cluster is in maintenance mode.
     pub in_maintenance: bool,
 }
 
 impl Snapshot {
-    /// Judges a moment. It costs a plan for each group that is shown, and one for each node.
+    /// Sorts the groups and computes their verdicts. This costs one plan per displayed group and one per node.
     #[must_use]
     pub fn new(mut status: Status, inputs: PlanInputs, components: Components) -> Self {
         let rank = |group: &GroupShown| {
-            ["failed", "partial", "pending", "offline", "online"].iter().position(|it| *it == group.state)
+            ["failed", "partial", "pending", "offline", "online"].iter().position(|state| *state == group.state)
         };
         status.groups.sort_by(|a, b| (rank(a), &a.name).cmp(&(rank(b), &b.name)));
         let (verdicts, events, diagnoses) = Default::default();
@@ -42,7 +42,7 @@ impl Snapshot {
         Self { verdicts: snapshot.verdicts_matching(""), ..snapshot }
     }
 
-    /// The verdicts for the first groups with this text in their names.
+    /// Computes the verdicts for the first `GROUPS_MAX` groups whose names contain `filter`.
     pub(crate) fn verdicts_matching(&self, filter: &str) -> Vec<GroupVerdicts> {
         let matching = self.status.groups.iter().filter(|group| group.name.contains(filter)).take(GROUPS_MAX);
         let names: Vec<_> = matching.filter_map(|group| group.name.parse().ok()).collect();
@@ -54,14 +54,14 @@ impl Snapshot {
     }
 
     pub(crate) fn is_wanted_offline(&self, group: &GroupShown) -> bool {
-        self.group_view(group).is_some_and(|known| known.wanted_offline)
+        self.group_view(group).is_some_and(|view| view.wanted_offline)
     }
 
-    /// The copy of a group that a lost node still owns.
+    /// Returns the instance of a group that a lost node still owns.
     pub(crate) fn lost_copy(&self, group: &GroupShown) -> Option<&CopyView> {
         let is_down = |name| {
             self.inputs.view.nodes.iter().any(|node| node.name == name && node.standing == Standing::Down)
         };
-        self.group_view(group)?.copies.iter().find(|copy| copy.owned && is_down(copy.node.clone()))
+        self.group_view(group)?.copies.iter().find(|instance| instance.owned && is_down(instance.node.clone()))
     }
 }

@@ -1,4 +1,4 @@
-//! Each page in its states, against golden HTML, and with markup in every text. `UPDATE_GOLDEN=1` writes the files anew.
+//! Compares each page with its golden HTML, and checks escaping. `UPDATE_GOLDEN=1` regenerates the golden files.
 
 use crate::configuration::fields::{SectionKind, Target, fields};
 use crate::frame::Frame;
@@ -9,7 +9,7 @@ use model::stored::{ClusterState, EventRecord, Role};
 use planner::{NodeView, Standing, Takeover, View};
 use serde_json::json;
 
-/// A cluster of three, with a group on its second node.
+/// A three-node cluster with one group on its second node.
 const STATUS: &str = r#"{"cluster":"shop","revision":42,"node":"n1","leader":"n1","as_of":"2026-11-22T18:30:05.000Z",
 "profile":"default","version":"0.1.0","standing":{"phase":"member","text":"member of cluster shop","next":null},
 "quorum":{"has":true,"votes":3,"needed":2,"present":3,"missing":[],"witness":null},
@@ -67,7 +67,7 @@ fn frame() -> Frame {
     }
 }
 
-/// The cluster of [`STATUS`] after a change.
+/// Returns the cluster of [`STATUS`] with `change` applied.
 fn snapshot(change: impl FnOnce(&mut Status, &mut PlanInputs)) -> Snapshot {
     let (spec, mut status) = (declaration::parse(FILE).unwrap().spec, status());
     let nodes =
@@ -94,7 +94,7 @@ fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) 
     inputs.view.groups.values_mut().next().unwrap().copies[0].takeover = takeover;
 }
 
-/// Compares the page's `main` with its golden file, and looks for words anywhere in it.
+/// Compares the page's `main` element with its golden file, and checks that the page contains each of `words`.
 #[track_caller]
 fn check(name: &str, page: Markup, words: &[&str]) {
     let page = page.into_string();
@@ -126,10 +126,10 @@ fn check_overview(name: &str, words: &[&str], change: impl FnOnce(&mut Status, &
 fn the_overview_says_whether_anything_is_down_and_what_the_next_failure_does() {
     check_overview(
         "healthy",
-        &["Everything runs.", "any one node would be survived", "takes over", "1.5 s"],
+        &["All groups are online.", "would survive the loss of any one node", "takes over", "1.5 s"],
         |_, _| {},
     );
-    check_overview("one-owner", &["if n2 is lost, web stays down.", "may not"], |status, inputs| {
+    check_overview("one-owner", &["if n2 is lost, web stays down.", "not allowed"], |status, inputs| {
         lose_protection(status, api::ProtectionState::ByDesign);
         inputs.spec.groups[0].possible_owners = vec!["n2".parse().unwrap()];
     });
@@ -147,7 +147,7 @@ fn the_overview_says_whether_anything_is_down_and_what_the_next_failure_does() {
         status.groups[0].state = "offline".to_owned();
         inputs.view.groups.values_mut().for_each(|group| group.wanted_offline = true);
     });
-    check_overview("no-groups", &["Ready for the first group.", "steadfast apply"], |status, _| {
+    check_overview("no-groups", &["No groups are configured yet.", "steadfast apply"], |status, _| {
         status.groups.clear();
     });
     check_overview("nine-nodes", &["Runs on", "Also ready", "/console/node/n9"], |status, _| {
@@ -167,14 +167,14 @@ fn the_overview_follows_the_loss_of_a_node_and_of_the_quorum() {
             lose_owner(status, inputs, Takeover::At(inputs.view.now.unix_ms + 1_250));
         },
     );
-    check_overview("waits", &["web waits for you.", "It is off…"], |status, inputs| {
+    check_overview("waits", &["web needs confirmation.", "Confirm down…"], |status, inputs| {
         lose_owner(status, inputs, Takeover::Never("it has a disk".to_owned()));
         (status.alarms[0].event, status.alarms[0].text) = (20909, "group web stays down".to_owned());
     });
-    check_overview("no-leader", &["n1 hears no leader."], |_, inputs| inputs.leads = false);
+    check_overview("no-leader", &["n1 cannot reach a leader."], |_, inputs| inputs.leads = false);
     check_overview(
         "no-quorum",
-        &["n1 sees 1 of 3 votes", "what runs on n2 and n3", "last known here"],
+        &["n1 has no quorum (1 of 3 votes)", "The state of n2 and n3 is unknown", "last known here"],
         |status, inputs| {
             (status.standing.phase, status.quorum.has, inputs.leads) = (Phase::NoQuorum, false, false);
             (status.quorum.present, status.quorum.missing) = (1, vec!["n2".to_owned(), "n3".to_owned()]);
@@ -183,7 +183,7 @@ fn the_overview_follows_the_loss_of_a_node_and_of_the_quorum() {
     check("no-cluster", sign_in::page(&Frame::default(), None), &["steadfast init", "steadfast join"]);
 }
 
-/// All pages, with `text` wherever a node, an agent or a user chooses the words.
+/// Renders all pages with `text` in every position where a node, an agent or a user supplies the content.
 fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
     let mut now = snapshot(|status, _| {
         (status.groups[0].reason, status.alarms[0].text) = (text.to_owned(), text.to_owned());

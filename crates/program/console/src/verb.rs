@@ -1,4 +1,4 @@
-//! The preview of a change: which groups it touches, for how long, and which command does the same.
+//! The preview of a change: which groups it affects, for how long, and the equivalent command.
 
 use crate::frame::{Frame, Section, card, notice, refusal};
 use crate::marks::Mark;
@@ -6,24 +6,24 @@ use crate::words::{address, prose};
 use api::{GroupEffect, Intent, Preview, Problem};
 use maud::{Markup, html};
 
-/// Lines of one list; the others are counted.
+/// The maximum number of lines in a list; the rest is shown as a count.
 const LINES_MAX: usize = 50;
 
-/// The page. `problem` is the reason for which the change was just refused.
+/// Renders the preview. `problem` is the error of the previous submission, if it was refused.
 #[must_use]
 pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&Problem>) -> Markup {
     let main = html! {
         h1 { (preview.title) "?" }
         p .lead { (preview.meaning) }
         @if let Some(problem) = problem { (refusal(problem)) }
-        @if !preview.destinations.is_empty() { (card("Where to", &destinations(intent, preview))) }
+        @if !preview.destinations.is_empty() { (card("Target node", &destinations(intent, preview))) }
         @if let Some(why) = &preview.refusal {
             (notice(Mark::Bad, "This would be refused", why, &html! { a href="/console/" { "Back to the overview" } }))
         } @else {
             (effects(&preview.groups, &preview.notes))
             @if frame.allows(intent.verb) { (confirmation(intent, preview)) }
         }
-        p .quiet { "The same on the command line:" }
+        p .quiet { "Equivalent command:" }
         pre { (preview.command) }
     };
     frame.still_page(Some(Section::Overview), &preview.title, &main)
@@ -37,7 +37,7 @@ fn confirmation(intent: &Intent, preview: &Preview) -> Markup {
         form .confirm method="post" action=(address("/console/do", &query)) {
             input type="hidden" name="revision" value=(preview.revision);
             @if intent.verb.is_final() {
-                label for="typed" { "This cannot be undone. Type " strong { (intent.subject) } " to go on" }
+                label for="typed" { "This cannot be undone. Type " strong { (intent.subject) } " to confirm" }
                 input #typed name="typed" autocomplete="off" required;
             }
             @if intent.verb.needs_reason() {
@@ -52,18 +52,18 @@ fn confirmation(intent: &Intent, preview: &Preview) -> Markup {
 
 fn destinations(intent: &Intent, preview: &Preview) -> Markup {
     html! {
-        p .verbs { @for choice in preview.destinations.iter().filter(|it| it.refusal.is_none()) {
+        p .verbs { @for choice in preview.destinations.iter().filter(|destination| destination.refusal.is_none()) {
             @let query = [("verb", "move"), ("subject", &intent.subject), ("to", &choice.node)];
             @let is_chosen = preview.to.as_ref() == Some(&choice.node);
             a .button href=(address("/console/do", &query)) aria-current=[is_chosen.then_some("true")] { (choice.node) }
         } }
         @for choice in &preview.destinations {
-            @if let Some(why) = &choice.refusal { p .quiet { "Not " (choice.node) ": " (prose(why)) } }
+            @if let Some(why) = &choice.refusal { p .quiet { (choice.node) " is not eligible: " (prose(why)) } }
         }
     }
 }
 
-/// The box with the effects of a change.
+/// Renders the card with the effects of a change.
 pub(crate) fn effects(groups: &[GroupEffect], notes: &[String]) -> Markup {
     let surplus = groups.len().saturating_sub(LINES_MAX) + notes.len().saturating_sub(LINES_MAX);
     let content = html! { ul .plain {
@@ -76,5 +76,5 @@ pub(crate) fn effects(groups: &[GroupEffect], notes: &[String]) -> Markup {
         @for note in notes.iter().take(LINES_MAX) { li { (Mark::Nothing.shape()) (prose(note)) } }
         @if surplus > 0 { li .quiet { "and " (surplus) " more" } }
     } };
-    card("What would happen", &content)
+    card("Expected effects", &content)
 }

@@ -1,4 +1,4 @@
-//! Hypotheses: where every group would be if something failed. All of it is in the page's address.
+//! The What if page: where each group would run after simulated failures. The URL holds the whole scenario.
 
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, notice, table};
@@ -11,35 +11,36 @@ use planner::Standing;
 use planner::foresight::{self, Loss};
 use planner::hypothesis::Hypothesis;
 
-/// Each further failure costs a plan. Tried are so many, divided by the number of groups.
+/// Limits the work per page. Each simulated failure costs one plan, so the number of failures that are simulated is
+/// this value divided by the number of groups.
 const GROUP_PLANS_MAX: usize = 30_000;
 
-/// The address of the page with one more failure.
+/// Returns the URL of the page with one more simulated failure.
 pub(crate) fn address_with(supposed: &[String], further: &str) -> String {
     let all: Vec<&str> = supposed.iter().map(String::as_str).chain([further]).collect();
     format!("/console/what-if?if={}", all.join(","))
 }
 
-/// The page. `supposed` are the failures that happen at once, such as `node:n1=down`.
+/// Renders the page. `supposed` lists the simultaneous failures to simulate, such as `node:n1=down`.
 #[must_use]
 pub fn page(frame: &Frame, snapshot: &Snapshot, supposed: &[String]) -> Markup {
     let main = html! {
         @if supposed.is_empty() {
             h1 { "What if something fails?" }
-            p .lead { "Choose a failure to see where everything would be. Asking changes nothing." }
+            p .lead { "Choose a failure to see where each group would run. The simulation changes nothing." }
             (further_failures(snapshot, supposed))
         } @else {
             @match after_failures(snapshot, supposed) {
                 Ok(then) => (outcome(frame, snapshot, &then, supposed)),
-                Err(problem) => { h1 { "This cannot be supposed." } (notice(Mark::Bad, &problem, "", &html! {})) }
+                Err(problem) => { h1 { "This failure cannot be simulated." } (notice(Mark::Bad, &problem, "", &html! {})) }
             }
-            p { a href="/console/what-if" { "Begin again" } }
+            p { a href="/console/what-if" { "Start over" } }
         }
     };
     frame.page(Some(Section::WhatIf), "What if", &main)
 }
 
-/// The cluster as it would be once it has settled after these failures.
+/// Simulates the failures, and returns the cluster's state once it has settled.
 fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, String> {
     let (mut status, mut inputs) = (snapshot.status.clone(), snapshot.inputs.clone());
     let mut view = foresight::settled(&inputs.spec, &inputs.view);
@@ -48,10 +49,10 @@ fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, 
         failure.apply(&inputs.spec, &mut view).map_err(|error| error.to_string())?;
     }
     for report in planner::plan(&inputs.spec, &view).report.groups {
-        let Some(group) = status.groups.iter_mut().find(|it| it.name == report.group.as_str()) else {
+        let Some(group) = status.groups.iter_mut().find(|shown| shown.name == report.group.as_str()) else {
             continue;
         };
-        // A group in maintenance mode keeps its place on a lost node.
+        // A group in maintenance mode stays assigned to a lost node.
         let is_available =
             |name| view.nodes.iter().any(|node| node.name == name && node.standing.is_available());
         let places = report.places.iter().filter(|place| is_available(place.node.clone()));
@@ -60,8 +61,8 @@ fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, 
         group.state = if places.is_empty() { "offline" } else { "online" }.to_owned();
         (group.owner, group.reason) = ((!places.is_empty()).then(|| places.join(", ")), report.reason);
     }
-    for (node, then) in status.nodes.iter_mut().zip(&view.nodes) {
-        node.state = match then.standing {
+    for (node, simulated) in status.nodes.iter_mut().zip(&view.nodes) {
+        node.state = match simulated.standing {
             Standing::Down => NodeState::Down,
             Standing::Isolated => NodeState::Isolated,
             Standing::Draining => NodeState::Draining,
@@ -73,20 +74,20 @@ fn after_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapshot, 
     Ok(Snapshot::new(status, inputs, snapshot.components.clone()))
 }
 
-fn outcome(frame: &Frame, now: &Snapshot, then: &Snapshot, supposed: &[String]) -> Markup {
-    let groups = || then.status.groups.iter().filter(|group| !then.is_wanted_offline(group));
-    let down: Vec<&str> = groups().filter(|it| it.owner.is_none()).map(|it| it.name.as_str()).collect();
+fn outcome(frame: &Frame, now: &Snapshot, after: &Snapshot, supposed: &[String]) -> Markup {
+    let groups = || after.status.groups.iter().filter(|group| !after.is_wanted_offline(group));
+    let down: Vec<&str> = groups().filter(|group| group.owner.is_none()).map(|group| group.name.as_str()).collect();
     let has_moved = |group: &&api::GroupShown| {
         group.owner.is_some()
-            && now.status.groups.iter().any(|it| it.name == group.name && it.owner != group.owner)
+            && now.status.groups.iter().any(|current| current.name == group.name && current.owner != group.owner)
     };
     let moved: Vec<&str> = groups().filter(has_moved).map(|it| it.name.as_str()).collect();
     html! {
         h1 { "If " (phrases(supposed)) ", " @if down.is_empty() { "nothing" } @else { (list(&down)) } " would stay down." }
         p .lead { @if moved.is_empty() { "Nothing" } @else { (list(&moved)) } " would move. This is a forecast: nothing was changed." }
-        @for group in groups().filter(|it| it.owner.is_none()).take(3) { (notice(Mark::Bad, &group.name, &group.reason, &html! {})) }
-        (card("Where every group would run", &matrix(frame, then, &then.verdicts, supposed)))
-        (further_failures(then, supposed))
+        @for group in groups().filter(|group| group.owner.is_none()).take(3) { (notice(Mark::Bad, &group.name, &group.reason, &html! {})) }
+        (card("Resulting group placement", &matrix(frame, after, &after.verdicts, supposed)))
+        (further_failures(after, supposed))
     }
 }
 
@@ -99,37 +100,47 @@ fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
         !matches!(failure, Hypothesis::Node(..) | Hypothesis::Network(_) | Hypothesis::Domain(_))
     });
     let tried: Vec<_> =
-        all.iter().take(GROUP_PLANS_MAX / spec.groups.len().max(1)).map(|it| vec![it.clone()]).collect();
+        all.iter().take(GROUP_PLANS_MAX / spec.groups.len().max(1)).map(|failure| vec![failure.clone()]).collect();
     let losses = foresight::losses(spec, view, &tried);
     let link = |text: &str| html! { a href=(address_with(supposed, text)) { (phrase(text)) } };
     let row = |loss: &Loss| {
         let lost = || loss.down.iter().chain(&loss.unreachable);
-        let names: Vec<&str> = lost().map(|it| it.group.as_str()).collect();
+        let names: Vec<&str> = lost().map(|entry| entry.group.as_str()).collect();
         vec![
             link(&loss.failures.concat()),
             Mark::Bad.state(&list(&names)),
-            prose(lost().next().map_or("", |it| &it.reason)),
+            prose(lost().next().map_or("", |entry| &entry.reason)),
         ]
     };
     let survived = tried
         .iter()
         .flatten()
         .map(ToString::to_string)
-        .filter(|it| !losses.iter().any(|loss| loss.failures.contains(it)));
+        .filter(|failure| !losses.iter().any(|loss| loss.failures.contains(failure)));
     let which = if supposed.is_empty() { "Single" } else { "Further" };
     html! {
-        (card(&format!("{which} failures that leave a group down"), &table(&["If", "Down", "Why"], losses.iter().map(row))))
-        (card(&format!("{which} failures that are survived"), &html! { ul .plain.columns { @for text in survived { li { (link(&text)) } } } }))
-        @if tried.len() < all.len() { p { (tried.len()) " of " (all.len()) " were tried. " code { "steadfast check" } " tries all." } }
+        (card(&format!("{which} failures that leave a group down"), &table(
+            &["Failure", "Groups down", "Reason"],
+            losses.iter().map(row),
+        )))
+        (card(&format!("{which} failures that the cluster survives"), &html! {
+            ul .plain.columns { @for text in survived { li { (link(&text)) } } }
+        }))
+        @if tried.len() < all.len() {
+            p {
+                (tried.len()) " of " (all.len()) " failures were simulated. "
+                code { "steadfast check" } " simulates all of them."
+            }
+        }
     }
 }
 
 fn phrases(supposed: &[String]) -> String {
-    let all: Vec<String> = supposed.iter().map(|one| phrase(one)).collect();
+    let all: Vec<String> = supposed.iter().map(|failure| phrase(failure)).collect();
     list(&all.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-/// A hypothesis in words.
+/// Describes a simulated failure, such as `n1 is lost` for `node:n1=down`.
 fn phrase(text: &str) -> String {
     let Some((subject, becomes)) = text.rsplit_once('=') else { return text.to_owned() };
     match (subject.split_once(':'), becomes) {

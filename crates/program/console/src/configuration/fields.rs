@@ -1,4 +1,4 @@
-//! The fields of the forms: which keys of a section they edit, and the help for each.
+//! The form fields: the configuration keys that each form edits, with their help texts.
 
 use api::ParameterShown;
 use declaration::Kind;
@@ -19,15 +19,15 @@ pub enum SectionKind {
     Resource,
 }
 
-/// The section that a form edits, as its address names it.
+/// The configuration section that a form edits, parsed from the query string.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Target {
-    /// Its kind.
+    /// The kind of section.
     pub section: SectionKind,
     /// The group of a resource.
     #[serde(default)]
     pub group: String,
-    /// Its name; empty for a new one.
+    /// The section's name; empty for a new section.
     #[serde(default)]
     pub name: String,
     /// The type of a resource.
@@ -42,7 +42,7 @@ impl Target {
         self.name.is_empty() && self.section != SectionKind::Cluster
     }
 
-    /// The section of this kind with a name.
+    /// Returns the section of this kind with the given name.
     #[must_use]
     pub fn section_named<'n>(&'n self, name: &'n str) -> Section<'n> {
         match self.section {
@@ -59,17 +59,17 @@ impl Target {
 pub struct Field {
     /// The key in the file; `parameters.NAME` for a parameter of an agent.
     pub key: String,
-    /// The type of its value.
+    /// The type of the value.
     pub shape: Shape,
-    /// Its text.
+    /// The current value, as text.
     pub value: String,
     pub(super) help: String,
-    /// The only values, if there are few.
+    /// The allowed values; empty for free-form input.
     pub(super) choices: Vec<&'static str>,
     pub(super) is_required: bool,
 }
 
-/// Key, shape, the choices with spaces between them, and help.
+/// The key, the value's shape, the space-separated choices, and the help text.
 type Row = (&'static str, Shape, &'static str, &'static str);
 
 const NAME: Row = ("name", Shape::Text, "", "Letters, digits and hyphens.");
@@ -80,7 +80,7 @@ const CLUSTER: [Row; 3] = [
         "profile",
         Shape::Text,
         "default fast patient",
-        "A silent node counts as lost after 1.4 s, 0.3 s or 10 s.",
+        "A node is considered lost after 1.4 s, 0.3 s or 10 s without a heartbeat, respectively.",
     ),
     (
         "when_none_ready",
@@ -88,31 +88,31 @@ const CLUSTER: [Row; 3] = [
         "best_effort stay",
         "Whether a group starts if no node has its validated components.",
     ),
-    ("assume_pause_below", Shape::Text, "", "The longest pause of a virtual machine, such as `5s`."),
+    ("assume_pause_below", Shape::Text, "", "The longest expected pause of a virtual machine, such as `5s`."),
 ];
 
 /// Keys of `[[node]]`.
 const NODE: [Row; 2] = [
-    ("fence", Shape::Lines, "", "The files of its fence devices, which root has written on the other nodes."),
-    ("failure_domain", Shape::Text, "", "The rack, room or hypervisor with which it fails."),
+    ("fence", Shape::Lines, "", "The files of the node's fence devices, created by root on the other nodes."),
+    ("failure_domain", Shape::Text, "", "The rack, room or hypervisor whose failure takes this node down."),
 ];
 
 /// Keys of `[[group]]`.
 const GROUP: [Row; 9] = [
-    ("description", Shape::Text, "", "A line for people."),
-    ("preferred_owners", Shape::Names, "", "The nodes that it prefers, the best first."),
-    ("possible_owners", Shape::Names, "", "The only nodes that may run it. Default: all."),
+    ("description", Shape::Text, "", "A one-line description of the group."),
+    ("preferred_owners", Shape::Names, "", "The preferred nodes, most preferred first."),
+    ("possible_owners", Shape::Names, "", "The only nodes that may run the group. Default: all."),
     (
         "failback",
         Shape::Text,
         "",
-        "When it returns to a better node: `never`, `immediate`, or hours such as `22-04`.",
+        "When the group returns to a preferred node: `never`, `immediate`, or hours such as `22-04`.",
     ),
-    ("priority", Shape::Literal, "", "Groups with a higher number choose their node first."),
+    ("priority", Shape::Literal, "", "Groups with a higher priority are placed first."),
     ("runs_with", Shape::Names, "", "Groups that must run on the same node."),
     ("never_with", Shape::Names, "", "Groups that must not run on the same node."),
-    ("start_after", Shape::Names, "", "Groups that must be online first; `a or b` is a choice."),
-    ("restarts", Shape::Text, "", "Restarts on its node before it moves. Default: `3 in 15m`."),
+    ("start_after", Shape::Names, "", "Groups that must be online first; `a or b` accepts either."),
+    ("restarts", Shape::Text, "", "Restarts on the same node before a failover. Default: `3 in 15m`."),
 ];
 
 /// Keys of every `[[group.resource]]`.
@@ -121,12 +121,12 @@ const RESOURCE: [Row; 5] = [
         "depends_on",
         Shape::Names,
         "",
-        "Resources of its group that start first. Default: the disks and addresses.",
+        "Resources in the same group that must start first. Default: the disks and addresses.",
     ),
-    ("on_fail", Shape::Text, "restart failover demote ignore stop block drain", "The reaction to a failure."),
-    ("optional", Shape::Literal, "true false", "Whether the group goes on without it."),
-    ("online_within", Shape::Text, "", "The time limit of its start. Default: `3m`."),
-    ("offline_within", Shape::Text, "", "The time limit of its stop. Default: `1m`."),
+    ("on_fail", Shape::Text, "restart failover demote ignore stop block drain", "The action on failure."),
+    ("optional", Shape::Literal, "true false", "Whether the group keeps running without this resource."),
+    ("online_within", Shape::Text, "", "The start timeout. Default: `3m`."),
+    ("offline_within", Shape::Text, "", "The stop timeout. Default: `1m`."),
 ];
 
 fn field(&(key, shape, choices, help): &Row) -> Field {
@@ -143,7 +143,7 @@ fn field(&(key, shape, choices, help): &Row) -> Field {
 
 fn help_with_default(help: &str, default: Option<&str>) -> String {
     let default =
-        default.filter(|it| !it.is_empty()).map(|it| format!(" Default: `{it}`.")).unwrap_or_default();
+        default.filter(|value| !value.is_empty()).map(|value| format!(" Default: `{value}`.")).unwrap_or_default();
     format!("{}.{default}", help.trim_end_matches('.'))
 }
 
@@ -172,13 +172,13 @@ fn agent_field(parameter: &ParameterShown) -> Field {
     Field { key: format!("parameters.{}", parameter.name), help, is_required, ..field(&NAME) }
 }
 
-/// The empty fields of a form. `described` are the parameters of an agent or a plug-in.
+/// Returns the fields of a form, without values. `described` lists the parameters of an agent or a plug-in.
 #[must_use]
 pub fn fields(target: &Target, described: &[ParameterShown]) -> Vec<Field> {
     let mut fields: Vec<Field> = target.is_new().then(|| field(&NAME)).into_iter().collect();
     match declaration::resource_type(&target.kind) {
         Some(built_in) => fields.extend(built_in.parameters.iter().map(built_in_field)),
-        None => fields.extend(described.iter().filter(|it| it.replaced_by.is_none()).map(agent_field)),
+        None => fields.extend(described.iter().filter(|parameter| parameter.replaced_by.is_none()).map(agent_field)),
     }
     let rows: &[Row] = match target.section {
         SectionKind::Cluster => &CLUSTER,

@@ -1,4 +1,4 @@
-//! The forms that edit one section of the file, or its whole text. Each is sent to its own address.
+//! The forms that edit one section of the cluster configuration, or its full text. Each form posts to its own URL.
 
 use super::fields::{Field, SectionKind, Target};
 use crate::frame::{Frame, Section, card, notice, refusal, table};
@@ -8,10 +8,10 @@ use api::{Diagnostic, Problem};
 use declaration::edit::Shape;
 use maud::{Markup, html};
 
-/// Fields that are always open. Further ones are folded unless they are required or set.
+/// The number of fields that are always visible. Further fields are collapsed unless they are required or set.
 const OPEN_FIELDS: usize = 4;
 
-/// The first step to a new resource: its type. `installed` are the types that the nodes have.
+/// Renders the first step of adding a resource: choosing its type. `installed` lists the types on the nodes.
 #[must_use]
 pub fn type_choice(frame: &Frame, group: &str, installed: &[String]) -> Markup {
     let built_in = declaration::types().iter().map(|kind| {
@@ -30,7 +30,7 @@ pub fn type_choice(frame: &Frame, group: &str, installed: &[String]) -> Markup {
                 input type="hidden" name="group" value=(group);
                 label { "Type " input name="type" list="types" size="30" required; }
                 datalist #types { @for name in installed { option value=(name) {} } }
-                button type="submit" { "Go on" }
+                button type="submit" { "Continue" }
             }
             p .quiet { "For example " code { "ocf:heartbeat:pgsql" } " or " code { "systemd:nginx" } "." }
         }))
@@ -38,7 +38,7 @@ pub fn type_choice(frame: &Frame, group: &str, installed: &[String]) -> Markup {
     frame.still_page(Some(Section::Configuration), "Add a resource", &main)
 }
 
-/// The form of a section. `problem` is the reason for which it was just refused.
+/// Renders the form for a section. `problem` is the error of the previous submission, if it was rejected.
 #[must_use]
 pub fn section_form(
     frame: &Frame,
@@ -50,11 +50,11 @@ pub fn section_form(
     let Target { group, name, kind, .. } = target;
     let title = match (target.section, target.is_new()) {
         (SectionKind::Cluster, _) => "Cluster settings".to_owned(),
-        (SectionKind::Node, _) => format!("Change node {name}"),
+        (SectionKind::Node, _) => format!("Edit node {name}"),
         (SectionKind::Group, true) => "Add a group".to_owned(),
-        (SectionKind::Group, false) => format!("Change group {name}"),
+        (SectionKind::Group, false) => format!("Edit group {name}"),
         (SectionKind::Resource, true) => format!("Add a resource of type {kind} to {group}"),
-        (SectionKind::Resource, false) => format!("Change {group}/{name}"),
+        (SectionKind::Resource, false) => format!("Edit {group}/{name}"),
     };
     let is_open = |(index, field): &(usize, &Field)| {
         *index < OPEN_FIELDS || field.is_required || !field.value.is_empty()
@@ -62,7 +62,7 @@ pub fn section_form(
     let (open, folded): (Vec<_>, Vec<_>) = fields.iter().enumerate().partition(is_open);
     let main = html! {
         h1 { (title) }
-        p .lead { "An empty field keeps its default." }
+        p .lead { "Leave a field empty to use its default." }
         (mistakes(problem))
         form method="post" {
             input type="hidden" name=".revision" value=(revision);
@@ -100,18 +100,18 @@ fn input(index: usize, field: &Field) -> Markup {
             }
             span .quiet id=(help) {
                 (prose(&field.help))
-                @match field.shape { Shape::Lines => " One on each line.", Shape::Names => " Separated by commas.", _ => {} }
+                @match field.shape { Shape::Lines => " One per line.", Shape::Names => " Comma-separated.", _ => {} }
             }
         }
     }
 }
 
-/// The form of the whole text.
+/// Renders the form that edits the cluster configuration as text.
 #[must_use]
 pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Problem>) -> Markup {
     let main = html! {
-        h1 { label for="text" { "The declarative file" } }
-        p .lead { "The same text as " code { "steadfast export" } " prints." }
+        h1 { label for="text" { "Cluster configuration" } }
+        p .lead { "This is the text that " code { "steadfast export" } " prints." }
         (mistakes(problem))
         form method="post" action="/console/configuration/text" {
             input type="hidden" name="revision" value=(revision);
@@ -123,7 +123,7 @@ pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Prob
             }
         }
     };
-    frame.still_page(Some(Section::Configuration), "The declarative file", &main)
+    frame.still_page(Some(Section::Configuration), "Cluster configuration", &main)
 }
 
 fn mistakes(problem: Option<&Problem>) -> Markup {
@@ -134,10 +134,10 @@ fn mistakes(problem: Option<&Problem>) -> Markup {
     } }
 }
 
-/// Errors or warnings, each with its line.
+/// Renders up to 20 errors or warnings, each with its source line.
 pub(super) fn diagnostics(mark: Mark, all: &[Diagnostic]) -> Markup {
-    html! { @for it in all.iter().take(20) {
-        @let suggestion = it.suggestion.as_ref().map(|text| format!("\nSuggestion: {text}")).unwrap_or_default();
-        (notice(mark, &it.message, &format!("Line {}: `{}`{suggestion}", it.line, it.source_line), &html! {}))
+    html! { @for diagnostic in all.iter().take(20) {
+        @let suggestion = diagnostic.suggestion.as_ref().map(|text| format!("\nSuggestion: {text}")).unwrap_or_default();
+        (notice(mark, &diagnostic.message, &format!("Line {}: `{}`{suggestion}", diagnostic.line, diagnostic.source_line), &html! {}))
     } }
 }

@@ -1,4 +1,4 @@
-//! The review of a changed file: the difference, the plan, and the button that applies it.
+//! The review page for a configuration change: the diff, the plan, and the button that applies it.
 
 use super::form::diagnostics;
 use crate::frame::{Frame, Section, card};
@@ -8,36 +8,36 @@ use maud::{Markup, html};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
 
-/// A changed file that is not applied yet.
+/// A configuration change that has not been applied yet.
 #[derive(Debug)]
 pub struct Review {
-    /// The present text.
+    /// The current text.
     pub before: String,
-    /// The new one.
+    /// The new text.
     pub after: String,
-    /// The new one in an encoding that a form returns byte for byte.
+    /// The new text, encoded so that it survives a form submission byte for byte.
     pub encoded: String,
-    /// The answer of a dry run.
+    /// The result of a dry run.
     pub answer: ApplyAnswer,
-    /// The plan for the new file.
+    /// The planned effect on each group.
     pub effects: Vec<GroupEffect>,
 }
 
-/// The page.
+/// Renders the review page.
 #[must_use]
 pub fn page(frame: &Frame, review: &Review) -> Markup {
     let answer = &review.answer;
     let is_touched = |group: &String| review.effects.iter().any(|effect| effect.group == *group);
     let is_at_risk =
         |state| matches!(state, api::ProtectionState::Unprotected | api::ProtectionState::ByDesign);
-    let waiting = answer.protection.iter().filter(|(group, it)| is_at_risk(it.state) && is_touched(group));
-    let waiting = waiting.map(|(group, it)| format!("{group} would be unprotected: {}", it.reason));
-    let notes: Vec<String> = answer.interrupts.iter().cloned().chain(waiting).collect();
+    let at_risk = answer.protection.iter().filter(|(group, forecast)| is_at_risk(forecast.state) && is_touched(group));
+    let at_risk = at_risk.map(|(group, forecast)| format!("{group} would be unprotected: {}", forecast.reason));
+    let notes: Vec<String> = answer.interrupts.iter().cloned().chain(at_risk).collect();
     let main = html! {
         @if answer.changed {
             h1 { "Apply this change?" }
             (diagnostics(Mark::Warning, &answer.warnings))
-            (card("The difference", &difference(&review.before, &review.after)))
+            (card("Changes", &difference(&review.before, &review.after)))
             (crate::verb::effects(&review.effects, &notes))
             form .confirm method="post" action="/console/configuration/apply" {
                 input type="hidden" name="revision" value=(answer.revision);
@@ -45,7 +45,7 @@ pub fn page(frame: &Frame, review: &Review) -> Markup {
                 button .primary type="submit" { "Apply the change" }
                 a href="/console/configuration" { "Cancel" }
             }
-            p .quiet { "The same on the command line, with the changed file:" }
+            p .quiet { "Equivalent command, with the changed file:" }
             pre { "steadfast apply --file cluster.toml --if-revision " (answer.revision) }
         } @else {
             h1 { "Nothing would change." }
