@@ -10,15 +10,14 @@
 //!                                      disk: one queue, one committer, one redb file
 //! ```
 //!
-//! * [`open_file`] turns a file into an [`OpenStore`], or refuses it by name.
-//! * [`Engine`] is the handle that the rest of the daemon holds.
-//! * Everything written goes through one queue in one order; a batch of it is one redb transaction
-//!   and one fsync, and nothing is acknowledged before that fsync returned. After the first failed
-//!   write nothing is acknowledged any more: the engine stops, says why, and is started anew on
-//!   the same file once its disk is well.
+//! * [`open_file`] verifies a file and returns an [`OpenStore`], or an error that identifies the problem.
+//! * [`Engine`] is the handle that the rest of the daemon uses.
+//! * All writes pass through one ordered queue. Each batch is one redb transaction and one fsync, and no write is
+//!   acknowledged before that fsync returns. After the first failed write, nothing further is acknowledged: the engine
+//!   stops and reports the cause. The caller starts a new engine on the same file once the disk has recovered.
 //!
-//! Not here: addresses (a node is a number to openraft; the transport knows where it lives), TLS,
-//! timers' values (see `membership`), and the decision who votes.
+//! Handled elsewhere: addresses (openraft identifies a node by number, and the transport resolves it), TLS, timer
+//! values (see `membership`), and the choice of voters.
 
 mod acknowledged;
 mod answer;
@@ -65,7 +64,7 @@ pub use sealing::SealingError;
 pub use settings::EngineSettings;
 pub use standing::{Lost, PeerStanding, Role, Standing, Stopped};
 
-/// A boxed future, as the injected traits return it.
+/// The boxed future that the injected traits return.
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
 
 #[cfg(test)]

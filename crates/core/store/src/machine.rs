@@ -1,20 +1,19 @@
 //! The state machine: applies changes to the replicated state.
 //!
-//! [`apply`] takes the state and a proposal, and leaves the next state. Every replica calls it with
-//! the same proposals in the same order and must come to the same state, so there is no clock (a
-//! proposal carries its time), no randomness (it carries its ids) and nothing whose order could
-//! differ between processes.
+//! [`apply`] advances the state by one proposal. Every replica calls it with the same proposals in the same order and
+//! must reach the same state. It therefore uses no clock (a proposal carries its timestamp), no randomness (a proposal
+//! carries its IDs), and no collection whose iteration order can differ between processes.
 //!
-//! * A change happens whole or not at all: each command first checks everything, then changes.
-//! * An accepted change adds one to the revision. One that finds everything as it asks for is
-//!   accepted and adds nothing.
-//! * What somebody asked for is told apart from what nodes write of themselves: `if_revision` holds
-//!   as long as nobody has asked for anything since.
-//! * A refused one changes nothing but the memory of recent requests, and says why.
-//! * A request that was decided before is answered as before and not done again.
+//! * Changes are atomic: each command performs all its checks before it modifies the state.
+//! * An accepted change increments the revision. A command that finds the requested state already in place is accepted
+//!   without incrementing it.
+//! * Changes that clients request are distinguished from those that nodes make themselves: an `if_revision`
+//!   precondition holds until a client has made another change.
+//! * A rejected command changes only the cache of recent requests, and returns the reason.
+//! * A repeated request returns its original outcome and is not applied again.
 //!
-//! One file per family of commands. Not here: who may ask (the API checks that), and what the
-//! commands' values may look like (their types hold that).
+//! There is one module per family of commands. Authorization is checked by the API, and the validity of values is
+//! enforced by their types.
 
 mod admission;
 mod attributes;
@@ -43,13 +42,13 @@ use model::stored::{Actor, ClusterState, Command, FailureRecord, NewOwner, Outco
 
 /// The effect of an accepted command.
 struct Accepted {
-    /// Whether it changed anything.
+    /// Whether the state changed.
     changed: bool,
-    /// The node it made.
+    /// The member that the command created.
     node: Option<NodeId>,
-    /// Whether anything is owned otherwise than before.
+    /// Whether the change counts as an ownership change, which advances `owned_as_of`.
     owned: bool,
-    /// What to tell of it.
+    /// The events to log.
     notices: Vec<Draft>,
 }
 
@@ -77,7 +76,7 @@ impl Accepted {
 
 type Verdict = Result<Accepted, Rejection>;
 
-/// The circumstances of a command.
+/// The timestamp and the actor of the proposal that is being applied.
 struct Asked<'a> {
     at: Timestamp,
     actor: &'a Actor,
@@ -89,7 +88,7 @@ impl Asked<'_> {
     }
 }
 
-/// Applies a proposal: what became of it, and what to tell.
+/// Applies a proposal, and returns its outcome and the events to log.
 pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Draft>) {
     if let Some(outcome) = recent::outcome_of(state, proposal.request) {
         return (outcome.clone(), Vec::new());
@@ -116,97 +115,97 @@ pub fn apply(state: &mut ClusterState, proposal: &Proposal) -> (Outcome, Vec<Dra
     (outcome, notices)
 }
 
-fn decide(state: &mut ClusterState, asked: Asked, command: &Command) -> Verdict {
+fn decide(state: &mut ClusterState, ctx: Asked, command: &Command) -> Verdict {
     if let Command::Form { cluster, node } = command {
-        return form::form(state, &asked, cluster, node);
+        return form::form(state, &ctx, cluster, node);
     }
     let cluster = state.cluster.as_ref().ok_or(Rejection::NotFormed)?.name.clone();
     match command {
         Command::IfUnchanged { revision, command } => match state.unchanged_since(*revision) {
-            true => decide(state, asked, command),
+            true => decide(state, ctx, command),
             false => Err(Rejection::RevisionMoved { expected: *revision, current: state.revision }),
         },
-        Command::EndSessions {} => Ok(credentials::end_sessions(state, &asked)),
-        // Decided above.
+        Command::EndSessions {} => Ok(credentials::end_sessions(state, &ctx)),
+        // Not reached: `Form` is handled above.
         Command::Form { .. } => Err(Rejection::AlreadyFormed),
         Command::Configure { cluster: given, spec, text, if_revision } => {
-            let wanted = configure::NewConfiguration { given, spec, text, if_revision };
-            configure::configure(state, &asked, &cluster, &wanted)
+            let new = configure::NewConfiguration { given, spec, text, if_revision };
+            configure::configure(state, &ctx, &cluster, &new)
         }
         Command::CreateToken { token, secret_hash, node, expires, witness } => {
             let (node, expires, witness) = (node.as_ref(), *expires, *witness);
             let token = tokens::NewToken { id: *token, secret_hash, node, expires, witness };
-            tokens::create(state, &asked, &token)
+            tokens::create(state, &ctx, &token)
         }
         Command::Admit { token, secret_hash, node } => {
-            admission::admit(state, &asked, *token, secret_hash, node, Part::Node)
+            admission::admit(state, &ctx, *token, secret_hash, node, Part::Node)
         }
         Command::AdmitWitness { token, secret_hash, witness } => {
-            admission::admit(state, &asked, *token, secret_hash, witness, Part::Witness)
+            admission::admit(state, &ctx, *token, secret_hash, witness, Part::Witness)
         }
-        Command::SetVotePlace { place } => vote_places::set(state, &asked, place),
+        Command::SetVotePlace { place } => vote_places::set(state, &ctx, place),
         Command::NumberVotePlace { node, number } => vote_places::number(state, *node, *number),
-        Command::Confirm { node } => admission::confirm(state, &asked, *node),
+        Command::Confirm { node } => admission::confirm(state, &ctx, *node),
         Command::UpdateNode { node, endpoints, protocol, software, incarnation } => {
             let now =
                 members::Present { endpoints, protocol: *protocol, software, incarnation: *incarnation };
-            members::update(state, &asked, *node, &now)
+            members::update(state, &ctx, *node, &now)
         }
         Command::UpdateFencing { node, change } => fencing::update(state, *node, change),
         Command::ReportTypes { node, types } => members::report_types(state, *node, types),
-        Command::Evict { node } => members::evict(state, &asked, node),
+        Command::Evict { node } => members::evict(state, &ctx, node),
         Command::Own { group, node, if_generation, failover } => {
             let (group, if_generation, failover) = (group.clone(), *if_generation, *failover);
-            ownership::own_all(state, &asked, &[NewOwner { group, node: *node, if_generation, failover }])
+            ownership::own_all(state, &ctx, &[NewOwner { group, node: *node, if_generation, failover }])
         }
-        Command::OwnAll { owners } => ownership::own_all(state, &asked, owners),
-        Command::Release { node, copies } => ownership::release(state, asked.at, *node, copies),
-        Command::Revoke { node, copies } => ownership::revoke(state, asked.at, *node, copies),
+        Command::OwnAll { owners } => ownership::own_all(state, &ctx, owners),
+        Command::Release { node, copies } => ownership::release(state, ctx.at, *node, copies),
+        Command::Revoke { node, copies } => ownership::revoke(state, ctx.at, *node, copies),
         Command::ConfirmConfiguration { node, copies, as_of } => needs::confirm(state, *node, copies, *as_of),
         Command::BeginRestartGrace { node, incarnation, copies } => {
-            Ok(restart_grace::begin(state, asked.at, *node, *incarnation, copies))
+            Ok(restart_grace::begin(state, ctx.at, *node, *incarnation, copies))
         }
         Command::EndRestartGrace { node, groups } => Ok(restart_grace::end(state, *node, groups)),
         Command::SetPrimary { group, node, generation, primary } => {
             ownership::set_primary(state, group, *node, *generation, *primary)
         }
         Command::ConfirmDown { node, incarnation } => {
-            ownership::confirm_down(state, &asked, node, *incarnation)
+            ownership::confirm_down(state, &ctx, node, *incarnation)
         }
         Command::RecordFailure { group, resource, node, at_start, reason } => {
             let (resource, reason) = (resource.clone(), reason.clone());
-            let failure = FailureRecord { resource, node: *node, at: asked.at, at_start: *at_start, reason };
+            let failure = FailureRecord { resource, node: *node, at: ctx.at, at_start: *at_start, reason };
             Ok(wanted_state::record_failure(state, group, failure))
         }
         Command::SetAttribute { node, name, value } => attributes::set(state, *node, name, value.as_ref()),
         Command::ClearFailures { group, resource, node } => {
-            wanted_state::clear_failures(state, &asked, group, resource.as_ref(), *node)
+            wanted_state::clear_failures(state, &ctx, group, resource.as_ref(), *node)
         }
-        Command::SetGroup { group, change } => wanted_state::set_group(state, &asked, group, change),
-        Command::SetNodeIntent { node, intent } => wanted_state::set_intent(state, &asked, node, *intent),
-        Command::SetMaintenance { on } => Ok(wanted_state::set_maintenance(state, &asked, *on)),
+        Command::SetGroup { group, change } => wanted_state::set_group(state, &ctx, group, change),
+        Command::SetNodeIntent { node, intent } => wanted_state::set_intent(state, &ctx, node, *intent),
+        Command::SetMaintenance { on } => Ok(wanted_state::set_maintenance(state, &ctx, *on)),
         Command::ReportMeans { node, means } => members::report_means(state, *node, means),
         Command::SettleProfile { profile } => Ok(configure::settle(state, *profile)),
         Command::CreateCredential { name, kind, role, expires } => {
-            credentials::create(state, &asked, name, kind, *role, *expires)
+            credentials::create(state, &ctx, name, kind, *role, *expires)
         }
-        Command::RevokeCredential { name } => credentials::revoke(state, &asked, name),
-        Command::InstallBaseline { baseline } => components::install(state, &asked, baseline),
+        Command::RevokeCredential { name } => credentials::revoke(state, &ctx, name),
+        Command::InstallBaseline { baseline } => components::install(state, &ctx, baseline),
         Command::AddSigner { name, public_key, private_key, expires } => {
             let private_key = private_key.as_ref();
             let signer = components::Signer { name, public_key, private_key, expires: *expires };
-            components::add_signer(state, &asked, &signer)
+            components::add_signer(state, &ctx, &signer)
         }
-        Command::RemoveSigner { name } => components::remove_signer(state, &asked, name),
+        Command::RemoveSigner { name } => components::remove_signer(state, &ctx, name),
         Command::ReportReadiness { node, readiness } => components::report_readiness(state, *node, readiness),
         Command::StartRollout { purpose, target, order, soak_s } => {
-            let wanted = rollouts::NewRollout { purpose, target: target.as_ref(), order, soak_s: *soak_s };
-            rollouts::start(state, &asked, &wanted)
+            let new = rollouts::NewRollout { purpose, target: target.as_ref(), order, soak_s: *soak_s };
+            rollouts::start(state, &ctx, &new)
         }
-        Command::AdvanceRollout { rollout, change } => rollouts::advance(state, &asked, *rollout, change),
-        Command::ControlRollout { control } => rollouts::control(state, &asked, control.clone()),
+        Command::AdvanceRollout { rollout, change } => rollouts::advance(state, &ctx, *rollout, change),
+        Command::ControlRollout { control } => rollouts::control(state, &ctx, control.clone()),
         Command::RecordUse { subject, files } => components::record_use(state, subject, files),
-        // Data nodes unseal what they receive, and a witness applies nothing.
+        // Not reached: data nodes unseal commands on receipt, and a witness applies no commands.
         Command::Sealed { .. } => Ok(Accepted::as_it_is()),
     }
 }

@@ -1,6 +1,6 @@
-//! The records that an owner keeps true: the needs of its copies, and their restart grace periods.
+//! Tests of the records that an owner maintains: the needs of its instances, and their restart grace periods.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use model::stored::{
     Actor, ClusterRecord, ClusterState, Command, CopyStage, GroupRecord, Outcome, Proposal, RestartGrace,
@@ -12,7 +12,7 @@ const DAEMON: Incarnation = Incarnation([1; 8]);
 const APP: (&str, &str, &str) = ("app", "process", "process");
 const DISK: (&str, &str, &str) = ("disk", "physical-disk", "process");
 
-/// Two nodes, and a clone `web` of which each owns a copy in the generation of its own number.
+/// Two nodes and a clone `web`. Each node owns one instance, whose generation equals the node's number.
 struct Database {
     state: ClusterState,
     now_ms: u64,
@@ -66,7 +66,7 @@ impl Database {
     /// Configures resources by name, type and `exclusive`. Returns the number of events.
     fn configure(&mut self, resources: &[(&str, &str, &str)]) -> usize {
         let resources =
-            resources.iter().map(|(name, kind, it)| json!({"name": name, "type": kind, "exclusive": it}));
+            resources.iter().map(|(name, kind, exclusive)| json!({"name": name, "type": kind, "exclusive": exclusive}));
         let group =
             json!({"name": "web", "policy": {"clones": {}}, "resources": resources.collect::<Vec<_>>()});
         let spec = serde_json::from_value(json!({"groups": [group]})).unwrap();

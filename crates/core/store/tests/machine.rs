@@ -1,12 +1,11 @@
-//! The machine, by example: `machine/*.txt` hold commands (lines that begin with `> `) and what
-//! became of them. `UPDATE_GOLDEN=1` writes the answers anew; look at the difference before it is
-//! committed.
+//! Scripted tests of the state machine. The files `machine/*.txt` contain commands (lines that begin with `> `) and
+//! their expected results. `UPDATE_GOLDEN=1` regenerates the results; review the diff before committing it.
 //!
-//! Every command is judged too: a refused one changes nothing but the memory of requests, an
-//! accepted one adds one to the revision at most, and a state that went through JSON decides alike.
+//! Every command is also checked against invariants: a rejected command changes only the request cache, an accepted
+//! one increments the revision by at most one, and a state gives the same result after a JSON round trip.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
-#![allow(clippy::disallowed_methods, reason = "the examples are files")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
+#![allow(clippy::disallowed_methods, reason = "the scripts are read from files")]
 
 use model::desired::{ClusterSpec, GroupSpec};
 use model::stored::{
@@ -23,9 +22,9 @@ use store::machine::apply;
 
 #[test]
 fn the_machine_does_what_the_examples_say() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/machine");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/machine");
     let mut files: Vec<PathBuf> =
-        std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
+        std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     assert!(files.len() > 5);
     for file in files {
@@ -34,21 +33,21 @@ fn the_machine_does_what_the_examples_say() {
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&file, &played).unwrap();
         } else {
-            assert_eq!(played, expected, "{}: UPDATE_GOLDEN=1 writes it anew", file.display());
+            assert_eq!(played, expected, "{}: run with UPDATE_GOLDEN=1 to regenerate", file.display());
         }
     }
 }
 
-/// The script with the answers that it gets now.
+/// Runs a script, and returns it with the actual results in place of the expected ones.
 fn play(script: &str) -> String {
-    let mut stage = Stage::default();
+    let mut runner = Stage::default();
     let mut out = String::new();
     for line in script.lines() {
         if line.is_empty() || line.starts_with('#') {
             writeln!(out, "{line}").unwrap();
         } else if let Some(command) = line.strip_prefix("> ") {
             writeln!(out, "{line}").unwrap();
-            out.push_str(&stage.run(command));
+            out.push_str(&runner.run(command));
         }
     }
     out
@@ -98,21 +97,21 @@ impl Stage {
         let (outcome, notices) = apply(&mut self.state, &proposal);
 
         let mut same: ClusterState = serde_json::from_slice(&serde_json::to_vec(&before).unwrap()).unwrap();
-        assert_eq!(apply(&mut same, &proposal).0, outcome, "a state from JSON decides alike");
+        assert_eq!(apply(&mut same, &proposal).0, outcome, "same outcome after a JSON round trip");
         assert_eq!(same, self.state);
-        let forget = |state: &ClusterState| ClusterState { recent: Default::default(), ..state.clone() };
+        let without_cache = |state: &ClusterState| ClusterState { recent: Default::default(), ..state.clone() };
         match &outcome {
             Outcome::Refused(_) => {
-                assert_eq!(forget(&self.state), forget(&before), "a refusal changes nothing");
+                assert_eq!(without_cache(&self.state), without_cache(&before), "a rejection changes nothing");
             }
             Outcome::Done { revision, .. } if *revision == before.revision => {
-                assert_eq!(forget(&self.state), forget(&before), "no revision without a change");
+                assert_eq!(without_cache(&self.state), without_cache(&before), "no change without a new revision");
             }
             Outcome::Done { revision, .. } => assert!(*revision <= self.state.revision),
             Outcome::Nothing => panic!("every command has an outcome"),
         }
         assert!(self.state.revision.0 <= before.revision.0 + 1);
-        assert!(self.state.version() >= before.version(), "the version in force never falls");
+        assert!(self.state.version() >= before.version(), "the active protocol version never decreases");
 
         self.last = Some(proposal);
         let mut out = match outcome {
@@ -128,7 +127,7 @@ impl Stage {
     }
 }
 
-/// The word behind `key`.
+/// Returns the word that follows `key`.
 fn after<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
     words.iter().position(|word| *word == key).and_then(|at| words.get(at + 1)).copied()
 }
@@ -220,7 +219,7 @@ fn token(number: &str) -> TokenId {
 
 fn endpoints(words: &[&str]) -> Vec<Endpoint> {
     let at = after(words, "at").unwrap();
-    at.split(',').map(|one| format!("10.0.0.{one}:7400").parse().unwrap()).collect()
+    at.split(',').map(|octet| format!("10.0.0.{octet}:7400").parse().unwrap()).collect()
 }
 
 fn protocol(words: &[&str]) -> ProtocolRange {
@@ -238,14 +237,14 @@ fn new_node(name: &str, words: &[&str]) -> NewNode {
     }
 }
 
-/// `web` or `web:3`, a group with a description to tell its versions apart.
+/// Parses `web` or `web:3`. The suffix becomes the group's description, which distinguishes versions of the group.
 fn group(text: &str) -> GroupSpec {
     let (name, version) = text.split_once(':').unwrap_or((text, "1"));
     serde_json::from_value(serde_json::json!({ "name": name, "description": version, "resources": [] }))
         .unwrap()
 }
 
-/// `disk` can be used, `disk:why` cannot.
+/// Parses `disk` as a usable type, and `disk:REASON` as an unusable one.
 fn type_report(word: &str) -> (TypeName, Option<TypeProblem>) {
     let (kind, reason) = word.split_once(':').map_or((word, None), |(kind, why)| (kind, Some(why)));
     let problem = reason.map(|reason| TypeProblem { reason: reason.to_owned(), event: Some(1058) });
@@ -261,8 +260,8 @@ fn show(state: &ClusterState) -> String {
         let software = &node.software;
         writeln!(out, "  node {id} {}: {how} at {}, {software}{token}", node.name, at.join(" ")).unwrap();
         for (kind, problem) in &node.types {
-            let standing = problem.as_ref().map_or("can be used", |problem| &problem.reason);
-            writeln!(out, "    type {kind}: {standing}").unwrap();
+            let status = problem.as_ref().map_or("can be used", |problem| &problem.reason);
+            writeln!(out, "    type {kind}: {status}").unwrap();
         }
         for (name, value) in &node.attributes {
             writeln!(out, "    attribute {name}: {value}").unwrap();
@@ -272,8 +271,8 @@ fn show(state: &ClusterState) -> String {
         let how = if witness.confirmed { "member" } else { "joining" };
         writeln!(out, "  witness {id} {}: {how}", witness.name).unwrap();
     }
-    for (id, gone) in &state.evicted {
-        writeln!(out, "  evicted {id} {}: by {}", gone.name, gone.by).unwrap();
+    for (id, evicted) in &state.evicted {
+        writeln!(out, "  evicted {id} {}: by {}", evicted.name, evicted.by).unwrap();
     }
     for (id, token) in &state.tokens {
         let node = token.node.as_ref().map_or("anybody", NodeName::as_str);
@@ -294,35 +293,35 @@ fn show(state: &ClusterState) -> String {
 
 #[test]
 fn a_version_is_spoken_once_every_member_speaks_it_and_one_of_them_no_older_one() {
-    let mut stage = Stage::default();
-    stage.run("form shop n1 at 1 protocol 1-2");
-    stage.run("token t1 until 100");
-    stage.run("admit n2 at 2 with t1 protocol 1-1");
-    stage.run("confirm 2");
-    stage.run("update 1 at 1 protocol 2-2");
-    assert!(stage.state.speaks(1) && !stage.state.speaks(2), "n2 does not speak it");
-    stage.run("update 2 at 2 protocol 1-2");
-    assert!(!stage.state.speaks(2), "nobody asked for it");
-    stage.run("update 1 at 1 protocol 2-2");
-    assert!(stage.state.speaks(2) && !stage.state.speaks(3));
+    let mut runner = Stage::default();
+    runner.run("form shop n1 at 1 protocol 1-2");
+    runner.run("token t1 until 100");
+    runner.run("admit n2 at 2 with t1 protocol 1-1");
+    runner.run("confirm 2");
+    runner.run("update 1 at 1 protocol 2-2");
+    assert!(runner.state.speaks(1) && !runner.state.speaks(2), "n2 does not support version 2");
+    runner.run("update 2 at 2 protocol 1-2");
+    assert!(!runner.state.speaks(2), "no node requires version 2 yet");
+    runner.run("update 1 at 1 protocol 2-2");
+    assert!(runner.state.speaks(2) && !runner.state.speaks(3));
 }
 
 #[test]
 fn the_record_of_a_vote_place_does_not_depend_on_the_software_that_applies_it() {
-    let mut stage = Stage::default();
-    stage.run("form shop n1 at 1 protocol 2-3");
-    stage.run("place dir:/mnt/nas/votes record aa");
-    let protocols: Vec<_> = stage.state.witnesses.values().map(|place| place.protocol).collect();
+    let mut runner = Stage::default();
+    runner.run("form shop n1 at 1 protocol 2-3");
+    runner.run("place dir:/mnt/nas/votes record aa");
+    let protocols: Vec<_> = runner.state.witnesses.values().map(|place| place.protocol).collect();
     assert_eq!(protocols, [ProtocolRange { min: 2, max: 2 }]);
 }
 
 mod chance {
-    //! Commands drawn by chance, and what must hold of every state.
+    //! Random command sequences, and the invariants that every state must satisfy.
 
     use super::*;
     use std::collections::BTreeSet;
 
-    /// A fixed sequence for each seed.
+    /// A deterministic pseudo-random number generator.
     struct Chance(u64);
 
     impl Chance {
@@ -332,9 +331,9 @@ mod chance {
         }
     }
 
-    /// Few names, addresses, tokens and certificates, so that they collide.
-    fn line(chance: &mut Chance) -> String {
-        let mut pick = |end| chance.below(end);
+    /// Generates a command. Names, addresses, tokens and certificates come from small ranges, so that they collide.
+    fn line(rng: &mut Chance) -> String {
+        let mut pick = |end| rng.below(end);
         match pick(11) {
             0 => format!("at {}", pick(60)),
             1 => format!("token t{} until {}", pick(60), pick(90)),
@@ -359,23 +358,23 @@ mod chance {
     fn no_sequence_of_commands_leads_to_a_state_that_contradicts_itself() {
         let mut joined = 0;
         for seed in 0..40 {
-            let mut chance = Chance(seed);
-            let mut stage = Stage::default();
-            stage.run("form shop n0 at 1 certificate c0");
+            let mut rng = Chance(seed);
+            let mut runner = Stage::default();
+            runner.run("form shop n0 at 1 certificate c0");
             let mut numbers = BTreeSet::new();
             for _ in 0..400 {
-                let line = line(&mut chance);
-                stage.requests = 0;
+                let line = line(&mut rng);
+                runner.requests = 0;
                 if line != "again" && !line.starts_with("at") {
-                    // Requests of their own, though there are only so many numbers.
-                    stage.state.recent.clear();
+                    // Request IDs are reused, so clear the cache to prevent the command from being taken as a retry.
+                    runner.state.recent.clear();
                 }
-                stage.run(&line);
-                check(&stage.state, &mut numbers, &format!("seed {seed}, after `{line}`"));
+                runner.run(&line);
+                check(&runner.state, &mut numbers, &format!("seed {seed}, after `{line}`"));
             }
             joined += numbers.len() - 1;
         }
-        assert!(joined > 100, "hardly anybody joined: {joined}");
+        assert!(joined > 100, "too few nodes joined: {joined}");
     }
 
     fn check(state: &ClusterState, numbers: &mut BTreeSet<NodeId>, when: &str) {
@@ -388,17 +387,17 @@ mod chance {
         let addresses = members.iter().flat_map(|node| node.endpoints.iter().map(Endpoint::to_string));
         all_different("addresses of members", addresses.collect());
         let certificates = state.nodes.values().map(|node| node.certificate.clone());
-        let gone = state.evicted.values().map(|node| node.certificate.clone());
-        all_different("certificates, former ones too", certificates.chain(gone).collect());
+        let evicted = state.evicted.values().map(|node| node.certificate.clone());
+        all_different("certificates, former ones too", certificates.chain(evicted).collect());
         let joining = state.nodes.values().filter_map(|node| node.token).map(|token| token.to_string());
         all_different("tokens of unfinished joins", joining.collect());
 
-        assert!(!members.is_empty(), "{when}: nobody is left");
+        assert!(!members.is_empty(), "{when}: no member is left");
         assert!(state.nodes.keys().chain(state.evicted.keys()).all(|id| *id <= state.last_node), "{when}");
-        assert!(state.nodes.keys().all(|id| !state.evicted.contains_key(id)), "{when}: here and gone");
+        assert!(state.nodes.keys().all(|id| !state.evicted.contains_key(id)), "{when}: member and evicted");
         numbers.extend(state.nodes.keys());
         let known: BTreeSet<NodeId> = state.nodes.keys().chain(state.evicted.keys()).copied().collect();
-        assert_eq!(*numbers, known, "{when}: nobody vanishes, and no number comes back");
+        assert_eq!(*numbers, known, "{when}: no node disappears, and no number is reused");
         for node in &members {
             let common = members.iter().all(|other| other.protocol.common(node.protocol).is_some());
             assert!(common && node.token.is_none(), "{when}: {node:?}");
@@ -408,14 +407,14 @@ mod chance {
                 .nodes
                 .values()
                 .map(|node| &node.name)
-                .chain(state.evicted.values().map(|gone| &gone.name));
+                .chain(state.evicted.values().map(|evicted| &evicted.name));
             assert!(existed.into_iter().any(|name| *name == used.0), "{when}: {used:?}");
         }
     }
 }
 
 mod limits {
-    //! What the examples cannot show for their length.
+    //! Tests of limits, which would be too long as scripts.
 
     use super::*;
 
@@ -428,9 +427,9 @@ mod limits {
     }
 
     fn formed() -> ClusterState {
-        let mut stage = Stage::default();
-        stage.run("form shop n1 at 1");
-        stage.state
+        let mut runner = Stage::default();
+        runner.run("form shop n1 at 1");
+        runner.state
     }
 
     fn token(number: u64, expires: u64) -> Command {
@@ -446,10 +445,10 @@ mod limits {
             assert!(matches!(propose(&mut state, number, 0, token(number, 10)), Outcome::Done { .. }));
         }
         let refused = propose(&mut state, 1_000, week_ms + 10, token(1_000, 10));
-        assert!(matches!(refused, Outcome::Refused(_)), "expired ones still explain their refusal");
+        assert!(matches!(refused, Outcome::Refused(_)), "expired tokens are retained for a week");
         assert_eq!(state.tokens.len(), 1_000);
         propose(&mut state, 1_001, week_ms + 11, token(1_000, 10));
-        assert_eq!(state.tokens.len(), 1, "the new one");
+        assert_eq!(state.tokens.len(), 1, "only the new token remains");
     }
 
     #[test]
@@ -462,7 +461,7 @@ mod limits {
         assert_eq!(state.recent.len(), 1_024);
         assert_eq!(propose(&mut state, 5_000, 0, token(0, 10)), first);
         propose(&mut state, 9_000, 0, Command::Evict { node: "nobody".parse().unwrap() });
-        let decided_anew = propose(&mut state, 5_000, 0, token(0, 10));
-        assert!(matches!(decided_anew, Outcome::Refused(_)), "{decided_anew:?}");
+        let reapplied = propose(&mut state, 5_000, 0, token(0, 10));
+        assert!(matches!(reapplied, Outcome::Refused(_)), "{reapplied:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! All integration tests of `store`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `store`. They share one binary, because each additional binary adds link and load time.
 
 mod copy_records;
 mod machine;

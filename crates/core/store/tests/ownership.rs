@@ -1,8 +1,8 @@
-//! Ownerships under commands drawn by chance: late ones, repeated ones, those of nodes that are gone, and those
-//! that contradict each other. What must hold afterwards is judged by a second bookkeeping that knows nothing
-//! of how the machine decides: it sees the state before and after, and the command.
+//! Tests ownership with random commands, including late, repeated and conflicting ones, and those of unknown nodes. An
+//! independent checker verifies the invariants. It sees only the command and the states before and after it, and shares
+//! no logic with the state machine.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use model::desired::ClusterSpec;
 use model::stored::{
@@ -16,11 +16,11 @@ use model::{
 use std::collections::{BTreeMap, BTreeSet};
 use store::machine::apply;
 
-/// One that is one node's, and one of which there are three, with one primary.
+/// A group with a single owner, and a clone with three instances and one primary.
 const GROUPS: [&str; 2] = ["single", "copies"];
 const NODES: u64 = 3;
 
-/// A fixed sequence for each seed.
+/// A deterministic pseudo-random number generator.
 struct Chance(u64);
 
 impl Chance {
@@ -60,12 +60,12 @@ fn spec() -> ClusterSpec {
     if let Ok(group) = serde_json::from_value(copies) {
         spec.groups[1] = group;
     }
-    assert!(spec.groups[1].policy.clones.is_some_and(|clones| clones.primaries == 1), "a group of copies");
+    assert!(spec.groups[1].policy.clones.is_some_and(|clones| clones.primaries == 1), "the group is a clone");
     spec
 }
 
-/// A cluster of three full members with both groups.
-fn formed(world: &mut TestDatabase) {
+/// Forms a cluster of three confirmed members, and configures both groups.
+fn formed(database: &mut TestDatabase) {
     let cluster = ClusterRecord {
         id: ClusterId([1; 16]),
         name: "shop".parse().unwrap(),
@@ -74,21 +74,21 @@ fn formed(world: &mut TestDatabase) {
         ca_key: Secret::new(""),
         heartbeat_key: Secret::new(""),
     };
-    world.must(Command::Form { cluster, node: new_node(1) });
+    database.must(Command::Form { cluster, node: new_node(1) });
     for number in 2..=NODES {
         let token = TokenId([u8::try_from(number).unwrap(); 8]);
         let (secret_hash, expires) = ("right".to_owned(), Timestamp::from_unix_ms(u64::from(u32::MAX)));
-        world.must(Command::CreateToken {
+        database.must(Command::CreateToken {
             token,
             secret_hash: secret_hash.clone(),
             node: None,
             expires,
             witness: false,
         });
-        world.must(Command::Admit { token, secret_hash, node: new_node(number) });
-        world.must(Command::Confirm { node: NodeId(number) });
+        database.must(Command::Admit { token, secret_hash, node: new_node(number) });
+        database.must(Command::Confirm { node: NodeId(number) });
     }
-    world.must(Command::Configure {
+    database.must(Command::Configure {
         cluster: "shop".parse().unwrap(),
         spec: spec(),
         text: String::new(),
@@ -100,9 +100,9 @@ struct TestDatabase {
     state: ClusterState,
     at_ms: u64,
     requests: u64,
-    /// Every generation that was ever given, of any group.
+    /// Every generation that has been assigned, in any group.
     given: BTreeSet<Generation>,
-    /// Which groups' copies were revoked, by generation: such a one is never held again.
+    /// The revoked ownerships, by group and generation. They must never be held again.
     revoked: BTreeSet<(GroupName, Generation)>,
     owned: usize,
     refused: usize,
@@ -111,9 +111,9 @@ struct TestDatabase {
 impl TestDatabase {
     fn new() -> Self {
         let (state, given, revoked) = (ClusterState::default(), BTreeSet::new(), BTreeSet::new());
-        let mut world = Self { state, at_ms: 0, requests: 0, given, revoked, owned: 0, refused: 0 };
-        formed(&mut world);
-        world
+        let mut database = Self { state, at_ms: 0, requests: 0, given, revoked, owned: 0, refused: 0 };
+        formed(&mut database);
+        database
     }
 
     fn proposal(&mut self, command: Command) -> Proposal {
@@ -131,17 +131,17 @@ impl TestDatabase {
         assert!(matches!(outcome, Outcome::Done { .. }), "{:?}: {outcome}", proposal.command);
     }
 
-    /// Applies it, once more as if it came twice, and on a replica that got the state as JSON; judges it.
+    /// Applies a proposal twice, applies it to a replica that was restored from JSON, and checks the invariants.
     fn propose(&mut self, proposal: &Proposal, when: &str) {
         let before = self.state.clone();
         let mut replica: ClusterState =
             serde_json::from_slice(&serde_json::to_vec(&before).unwrap()).unwrap();
         let (outcome, _) = apply(&mut self.state, proposal);
-        assert_eq!(apply(&mut replica, proposal).0, outcome, "{when}: a replica decides alike");
-        assert_eq!(replica, self.state, "{when}: a replica becomes the same");
+        assert_eq!(apply(&mut replica, proposal).0, outcome, "{when}: a replica returns the same outcome");
+        assert_eq!(replica, self.state, "{when}: a replica reaches the same state");
         let once = self.state.clone();
-        assert_eq!(apply(&mut self.state, proposal).0, outcome, "{when}: what comes twice is answered alike");
-        assert_eq!(self.state, once, "{when}: what comes twice happens once");
+        assert_eq!(apply(&mut self.state, proposal).0, outcome, "{when}: a retry returns the same outcome");
+        assert_eq!(self.state, once, "{when}: a retry is not applied again");
         self.judge(&before, proposal, &outcome, when);
     }
 
@@ -149,12 +149,12 @@ impl TestDatabase {
         let accepted = matches!(outcome, Outcome::Done { .. });
         self.refused += usize::from(!accepted);
         if !accepted {
-            assert_eq!(before.groups, self.state.groups, "{when}: a refusal changes nothing");
+            assert_eq!(before.groups, self.state.groups, "{when}: a rejection changes nothing");
         }
         if let Command::OwnAll { owners } = &proposal.command {
             let alone = one_by_one(before, proposal, owners);
-            assert_eq!(alone.is_some(), accepted, "{when}: together as one by one");
-            assert!(alone.is_none_or(|groups| groups == self.state.groups), "{when}: with the same result");
+            assert_eq!(alone.is_some(), accepted, "{when}: a batch is accepted only if each part is");
+            assert!(alone.is_none_or(|groups| groups == self.state.groups), "{when}: batch result differs");
         }
         let last = self.given.last().copied();
         for name in GROUPS.map(group) {
@@ -173,7 +173,8 @@ impl TestDatabase {
         }
     }
 
-    /// A copy that is there: new only by `Own`, under a generation above all before; changed only by who may.
+    /// Checks an existing instance. A new one must result from an assignment and have the highest generation so far. A
+    /// revoked one must not be held again or promoted.
     fn judge_copy(
         &mut self,
         group: &GroupName,
@@ -186,12 +187,12 @@ impl TestDatabase {
         match was.filter(|was| was.generation == copy.generation) {
             None => {
                 let owns = owners(&proposal.command).contains(&(group.clone(), id));
-                assert!(owns, "{when}: {group} came to node {id} by another command");
+                assert!(owns, "{when}: node {id} acquired {group} without an assignment");
                 let above = last.is_none_or(|last| copy.generation > last);
                 assert!(above, "{when}: generation {} after {last:?}", copy.generation);
                 assert!(
                     was.is_none_or(|was| was.stage != CopyStage::Held),
-                    "{when}: what {id} held was given anew"
+                    "{when}: an ownership that node {id} held was reassigned"
                 );
                 assert!(self.given.insert(copy.generation), "{when}: generation {} twice", copy.generation);
                 self.owned += 1;
@@ -200,7 +201,7 @@ impl TestDatabase {
                 let revived = was.stage == CopyStage::Revoked && copy.stage == CopyStage::Held;
                 assert!(!revived, "{when}: {group} of node {id} was revoked");
                 let promoted = copy.primary && !was.primary;
-                assert!(!promoted || copy.stage == CopyStage::Held, "{when}: who lost it is promoted");
+                assert!(!promoted || copy.stage == CopyStage::Held, "{when}: revoked instance promoted");
             }
         }
         let key = (group.clone(), copy.generation);
@@ -210,10 +211,10 @@ impl TestDatabase {
         }
     }
 
-    /// A copy that is gone: released by its node in that generation, vouched for, or taken over after it had
-    /// been revoked.
+    /// Checks a removed instance. Its node must have released it in that generation or been confirmed down, or the
+    /// group must have been taken over after a revocation.
     fn judge_loss(&self, group: &GroupName, id: NodeId, copy: &CopyRecord, proposal: &Proposal, when: &str) {
-        let by_right = match &proposal.command {
+        let is_justified = match &proposal.command {
             Command::Release { node, copies } => {
                 *node == id && copies.contains(&(group.clone(), copy.generation))
             }
@@ -223,11 +224,11 @@ impl TestDatabase {
                 taken && copy.stage == CopyStage::Revoked
             }
         };
-        assert!(by_right, "{when}: node {id} lost {group} ({:?}) by {:?}", copy.stage, proposal.command);
+        assert!(is_justified, "{when}: node {id} lost {group} ({:?}) by {:?}", copy.stage, proposal.command);
     }
 }
 
-/// The groups after each is given away by a command of its own; none if any of these is refused.
+/// Applies each assignment as a separate command, and returns the resulting groups, or `None` if one is rejected.
 fn one_by_one(
     before: &ClusterState,
     proposal: &Proposal,
@@ -245,11 +246,11 @@ fn one_by_one(
     Some(state.groups)
 }
 
-/// The groups that a command gives away, each with its new owner.
+/// Returns the groups that a command assigns, each with its new owner.
 fn owners(command: &Command) -> Vec<(GroupName, NodeId)> {
     match command {
         Command::Own { group, node, .. } => vec![(group.clone(), *node)],
-        Command::OwnAll { owners } => owners.iter().map(|one| (one.group.clone(), one.node)).collect(),
+        Command::OwnAll { owners } => owners.iter().map(|owner| (owner.group.clone(), owner.node)).collect(),
         _ => Vec::new(),
     }
 }
@@ -258,37 +259,37 @@ fn copies(state: &ClusterState, group: &GroupName) -> BTreeMap<NodeId, CopyRecor
     state.groups.get(group).map(|record| record.copies.clone()).unwrap_or_default()
 }
 
-/// A command about few things, so that most contradict each other; generations that are now, late or made up.
-fn command(chance: &mut Chance, state: &ClusterState) -> Command {
-    let name = group(GROUPS[usize::try_from(chance.below(2)).unwrap()]);
-    let node = NodeId(chance.below(NODES + 1) + 1);
+/// Generates a command for few groups and nodes, so that most commands conflict. Generations are current or stale.
+fn command(rng: &mut Chance, state: &ClusterState) -> Command {
+    let name = group(GROUPS[usize::try_from(rng.below(2)).unwrap()]);
+    let node = NodeId(rng.below(NODES + 1) + 1);
     let latest = state.groups.get(&name).map_or(Generation(0), |record| record.generation);
     let own = copies(state, &name).get(&node).map_or(latest, |copy| copy.generation);
-    let mut near = |generation: Generation| match chance.below(4) {
-        0 => Generation(generation.0.saturating_sub(chance.below(3))),
+    let mut near = |generation: Generation| match rng.below(4) {
+        0 => Generation(generation.0.saturating_sub(rng.below(3))),
         _ => generation,
     };
     let (latest, own) = (near(latest), near(own));
     let resource: ResourceName = if name.as_str() == "single" { "ip" } else { "db" }.parse().unwrap();
-    match chance.below(12) {
-        0..4 => Command::Own { group: name, node, if_generation: latest, failover: chance.below(2) == 0 },
+    match rng.below(12) {
+        0..4 => Command::Own { group: name, node, if_generation: latest, failover: rng.below(2) == 0 },
         4 => {
-            // Sometimes the same group twice, and seldom both may be given.
-            let other = group(GROUPS[usize::try_from(chance.below(2)).unwrap()]);
+            // Sometimes names the same group twice. Both assignments are rarely valid.
+            let other = group(GROUPS[usize::try_from(rng.below(2)).unwrap()]);
             let others = state.groups.get(&other).map_or(Generation(0), |record| record.generation);
-            let one = |group, node, if_generation| NewOwner { group, node, if_generation, failover: false };
+            let new_owner = |group, node, if_generation| NewOwner { group, node, if_generation, failover: false };
             let next = NodeId(node.0 % NODES + 1);
-            Command::OwnAll { owners: vec![one(name, node, latest), one(other, next, others)] }
+            Command::OwnAll { owners: vec![new_owner(name, node, latest), new_owner(other, next, others)] }
         }
         5 | 6 => Command::Release { node, copies: vec![(name, own)] },
         7 => Command::Revoke { node, copies: vec![(name, own)] },
-        8 | 9 => Command::SetPrimary { group: name, node, generation: own, primary: chance.below(3) > 0 },
-        10 if chance.below(4) == 0 => Command::ConfirmDown { node: node_name(node.0), incarnation: None },
+        8 | 9 => Command::SetPrimary { group: name, node, generation: own, primary: rng.below(3) > 0 },
+        10 if rng.below(4) == 0 => Command::ConfirmDown { node: node_name(node.0), incarnation: None },
         10 => {
             let reason = "it failed".to_owned();
             Command::RecordFailure { group: name, resource, node, at_start: false, reason }
         }
-        _ if chance.below(2) == 0 => Command::SetGroup { group: name, change: GroupChange::Offline },
+        _ if rng.below(2) == 0 => Command::SetGroup { group: name, change: GroupChange::Offline },
         _ => Command::SetGroup { group: name, change: GroupChange::Online },
     }
 }
@@ -297,56 +298,56 @@ fn command(chance: &mut Chance, state: &ClusterState) -> Command {
 fn no_sequence_of_commands_gives_a_group_to_two() {
     let (mut owned, mut refused, mut together) = (0, 0, 0);
     for seed in 0..12 {
-        let (mut chance, mut world) = (Chance(seed), TestDatabase::new());
+        let (mut rng, mut database) = (Chance(seed), TestDatabase::new());
         let mut late: Vec<Proposal> = Vec::new();
         for step in 0..400 {
-            let next = command(&mut chance, &world.state);
-            let proposal = world.proposal(next);
-            // Some arrive much later, when everything is otherwise.
-            let now = match chance.below(5) {
+            let next = command(&mut rng, &database.state);
+            let proposal = database.proposal(next);
+            // Some proposals take the delayed path, as if they arrived after the state had changed.
+            let now = match rng.below(5) {
                 0 => {
                     late.push(proposal);
                     let count = u64::try_from(late.len()).unwrap();
-                    late.swap_remove(usize::try_from(chance.below(count)).unwrap())
+                    late.swap_remove(usize::try_from(rng.below(count)).unwrap())
                 }
                 _ => proposal,
             };
-            let before = world.owned;
-            world.propose(&now, &format!("seed {seed}, step {step}, {:?}", now.command));
-            together += usize::from(world.owned == before + 2);
+            let before = database.owned;
+            database.propose(&now, &format!("seed {seed}, step {step}, {:?}", now.command));
+            together += usize::from(database.owned == before + 2);
         }
-        owned += world.owned;
-        refused += world.refused;
+        owned += database.owned;
+        refused += database.refused;
     }
-    assert!(together > 5, "two groups were given together only {together} times");
-    assert!(owned > 300 && refused > 300, "hardly anything happened: {owned} given, {refused} refused");
+    assert!(together > 5, "only {together} batches assigned two groups");
+    assert!(owned > 300 && refused > 300, "too little coverage: {owned} assigned, {refused} rejected");
 }
 
 #[test]
 fn a_fenced_node_that_has_begun_another_life_keeps_what_it_has() {
-    let mut world = TestDatabase::new();
-    let live = |world: &mut TestDatabase, life: u8| {
-        world.must(Command::UpdateNode {
+    let mut database = TestDatabase::new();
+    let start_incarnation = |database: &mut TestDatabase, incarnation: u8| {
+        database.must(Command::UpdateNode {
             node: NodeId(2),
             endpoints: new_node(2).endpoints,
             protocol: new_node(2).protocol,
             software: new_node(2).software,
-            incarnation: Incarnation([life; 8]),
+            incarnation: Incarnation([incarnation; 8]),
         });
     };
     let fenced =
-        |life: u8| Command::ConfirmDown { node: node_name(2), incarnation: Some(Incarnation([life; 8])) };
-    let own = |world: &TestDatabase| {
+        |incarnation: u8| Command::ConfirmDown { node: node_name(2), incarnation: Some(Incarnation([incarnation; 8])) };
+    let own = |database: &TestDatabase| {
         let if_generation =
-            world.state.groups.get(&group("single")).map_or(Generation(0), |record| record.generation);
+            database.state.groups.get(&group("single")).map_or(Generation(0), |record| record.generation);
         Command::Own { group: group("single"), node: NodeId(2), if_generation, failover: false }
     };
-    live(&mut world, 1);
-    world.must(own(&world));
-    world.must(fenced(1));
-    assert!(copies(&world.state, &group("single")).is_empty());
-    live(&mut world, 2);
-    world.must(own(&world));
-    world.must(fenced(1));
-    assert_eq!(copies(&world.state, &group("single")).len(), 1, "the end of its former life is no news");
+    start_incarnation(&mut database, 1);
+    database.must(own(&database));
+    database.must(fenced(1));
+    assert!(copies(&database.state, &group("single")).is_empty());
+    start_incarnation(&mut database, 2);
+    database.must(own(&database));
+    database.must(fenced(1));
+    assert_eq!(copies(&database.state, &group("single")).len(), 1, "a fence of an old incarnation is ignored");
 }

@@ -1,8 +1,8 @@
-//! Rollouts under commands drawn by chance: late ones, repeated ones, those of nodes that are gone. What must hold is
-//! judged by a second bookkeeping that sees the record before and after, and the command, and nothing of how the
-//! machine decides.
+//! Tests rollouts with directed and random commands, including late and repeated ones, and those of evicted nodes. An
+//! independent checker verifies the invariants. It sees only the command and the records before and after it, and
+//! shares no logic with the state machine.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 use model::stored::{
     Actor, Baseline, BaselineOrigin, ClusterRecord, ClusterState, Command, NewNode, Outcome, Proposal,
@@ -27,7 +27,7 @@ const STAGES: [RolloutStage; 7] = [
     RolloutStage::RollingBack,
 ];
 
-/// A fixed sequence for each seed.
+/// A deterministic pseudo-random number generator.
 struct Chance(u64);
 
 impl Chance {
@@ -86,9 +86,9 @@ struct TestDatabase {
 }
 
 impl TestDatabase {
-    /// Three members, one of which is number 1, and a baseline.
+    /// Creates a cluster with the members 1 to 3 and a baseline.
     fn new() -> Self {
-        let mut world = Self { state: ClusterState::default(), requests: 0 };
+        let mut database = Self { state: ClusterState::default(), requests: 0 };
         let record = ClusterRecord {
             id: cluster(),
             name: "shop".parse().unwrap(),
@@ -97,12 +97,12 @@ impl TestDatabase {
             ca_key: Secret::new(""),
             heartbeat_key: Secret::new(""),
         };
-        world.done(Command::Form { cluster: record, node: new_node(1) });
+        database.done(Command::Form { cluster: record, node: new_node(1) });
         for number in 2..=NODES {
-            world.join(number);
+            database.join(number);
         }
-        world.done(Command::InstallBaseline { baseline: baseline(1) });
-        world
+        database.done(Command::InstallBaseline { baseline: baseline(1) });
+        database
     }
 
     fn join(&mut self, number: u64) {
@@ -130,7 +130,7 @@ impl TestDatabase {
         match apply(&mut self.state, &proposal).0 {
             Outcome::Done { .. } => Ok(()),
             Outcome::Refused(rejection) => Err(rejection),
-            Outcome::Nothing => unreachable!("that is the engine's own"),
+            Outcome::Nothing => unreachable!("only the engine's internal entries have no outcome"),
         }
     }
 
@@ -181,125 +181,125 @@ impl TestDatabase {
 
 #[test]
 fn every_node_in_turn_and_then_the_target_is_the_present_baseline() {
-    let mut world = TestDatabase::new();
-    world.start(Some(baseline(2))).unwrap();
+    let mut database = TestDatabase::new();
+    database.start(Some(baseline(2))).unwrap();
     for node in 1..=NODES {
-        assert!(world.change(RolloutChange::Finish).is_err());
-        world.turn_of(node, RolloutStage::RollingBack);
-        let target = world.state.baseline_of(NodeId(node)).unwrap().baseline().unwrap();
-        assert_eq!(target.generation.0, 2, "whoever has it is measured by it");
+        assert!(database.change(RolloutChange::Finish).is_err());
+        database.turn_of(node, RolloutStage::RollingBack);
+        let target = database.state.baseline_of(NodeId(node)).unwrap().baseline().unwrap();
+        assert_eq!(target.generation.0, 2, "an updated node is compared with the target baseline");
     }
-    assert_eq!(world.state.baselines.len(), 1);
-    world.change(RolloutChange::Finish).unwrap();
-    assert_eq!(world.state.baselines.len(), 2);
-    assert!(matches!(world.rollout().state, RolloutState::Finished { .. }));
-    world.start(None).unwrap();
-    assert_eq!(world.rollout().id, RolloutId(2));
+    assert_eq!(database.state.baselines.len(), 1);
+    database.change(RolloutChange::Finish).unwrap();
+    assert_eq!(database.state.baselines.len(), 2);
+    assert!(matches!(database.rollout().state, RolloutState::Finished { .. }));
+    database.start(None).unwrap();
+    assert_eq!(database.rollout().id, RolloutId(2));
 }
 
 #[test]
 fn a_second_one_is_refused_and_told_who_has_the_first() {
-    let mut world = TestDatabase::new();
-    world.start(None).unwrap();
-    let refused = world.start(None).unwrap_err().to_string();
+    let mut database = TestDatabase::new();
+    database.start(None).unwrap();
+    let refused = database.start(None).unwrap_err().to_string();
     assert!(refused.contains("number 1") && refused.contains("root on n1"), "{refused}");
-    // Nobody changes what it brings nodes to, either.
-    world.control(RolloutControl::Abort).unwrap();
-    world.start(Some(baseline(2))).unwrap();
-    assert!(world.ask(Command::InstallBaseline { baseline: baseline(2) }).is_err());
+    // A baseline cannot be installed during a rollout either.
+    database.control(RolloutControl::Abort).unwrap();
+    database.start(Some(baseline(2))).unwrap();
+    assert!(database.ask(Command::InstallBaseline { baseline: baseline(2) }).is_err());
 }
 
 #[test]
 fn a_failure_takes_that_node_back_and_stops_everything_until_somebody_says_so() {
-    let mut world = TestDatabase::new();
-    world.start(Some(baseline(2))).unwrap();
-    world.turn_of(1, RolloutStage::RollingBack);
-    world.turn_of(2, RolloutStage::Probing);
-    world.fail(2, RolloutStage::Probing).unwrap();
-    assert_eq!(world.rollout().turn.as_ref().unwrap().stage, RolloutStage::RollingBack);
-    assert_eq!(world.state.baseline_of(NodeId(2)).unwrap().baseline().unwrap().generation.0, 1);
-    world.pass(2, RolloutStage::RollingBack).unwrap();
-    assert!(matches!(&world.rollout().state, RolloutState::Failed { node: NodeId(2), failure, .. }
+    let mut database = TestDatabase::new();
+    database.start(Some(baseline(2))).unwrap();
+    database.turn_of(1, RolloutStage::RollingBack);
+    database.turn_of(2, RolloutStage::Probing);
+    database.fail(2, RolloutStage::Probing).unwrap();
+    assert_eq!(database.rollout().turn.as_ref().unwrap().stage, RolloutStage::RollingBack);
+    assert_eq!(database.state.baseline_of(NodeId(2)).unwrap().baseline().unwrap().generation.0, 1);
+    database.pass(2, RolloutStage::RollingBack).unwrap();
+    assert!(matches!(&database.rollout().state, RolloutState::Failed { node: NodeId(2), failure, .. }
         if failure.stage == RolloutStage::Probing));
-    assert!(world.change(RolloutChange::Begin { node: NodeId(3) }).is_err());
-    world.control(RolloutControl::Resume).unwrap();
-    world.turn_of(2, RolloutStage::RollingBack);
-    assert_eq!(world.rollout().done, BTreeSet::from([NodeId(1), NodeId(2)]));
+    assert!(database.change(RolloutChange::Begin { node: NodeId(3) }).is_err());
+    database.control(RolloutControl::Resume).unwrap();
+    database.turn_of(2, RolloutStage::RollingBack);
+    assert_eq!(database.rollout().done, BTreeSet::from([NodeId(1), NodeId(2)]));
 }
 
 #[test]
 fn what_a_repair_has_put_in_place_stays() {
-    let mut world = TestDatabase::new();
-    world.start(None).unwrap();
-    world.turn_of(1, RolloutStage::Probing);
-    world.fail(1, RolloutStage::Probing).unwrap();
-    assert!(world.rollout().turn.is_none() && matches!(world.rollout().state, RolloutState::Failed { .. }));
-    assert!(!world.rollout().drains(NodeId(1)));
+    let mut database = TestDatabase::new();
+    database.start(None).unwrap();
+    database.turn_of(1, RolloutStage::Probing);
+    database.fail(1, RolloutStage::Probing).unwrap();
+    assert!(database.rollout().turn.is_none() && matches!(database.rollout().state, RolloutState::Failed { .. }));
+    assert!(!database.rollout().drains(NodeId(1)));
 }
 
 #[test]
 fn a_node_that_cannot_go_back_stays_out_of_use_until_it_can() {
-    let mut world = TestDatabase::new();
-    world.start(Some(baseline(2))).unwrap();
-    world.turn_of(1, RolloutStage::Restarting);
-    world.control(RolloutControl::Abort).unwrap();
-    world.fail(1, RolloutStage::RollingBack).unwrap();
-    assert!(world.rollout().drains(NodeId(1)), "{:?}", world.rollout());
-    world.control(RolloutControl::Abort).unwrap();
-    world.pass(1, RolloutStage::RollingBack).unwrap();
-    assert!(world.rollout().is_over() && !world.rollout().drains(NodeId(1)));
+    let mut database = TestDatabase::new();
+    database.start(Some(baseline(2))).unwrap();
+    database.turn_of(1, RolloutStage::Restarting);
+    database.control(RolloutControl::Abort).unwrap();
+    database.fail(1, RolloutStage::RollingBack).unwrap();
+    assert!(database.rollout().drains(NodeId(1)), "{:?}", database.rollout());
+    database.control(RolloutControl::Abort).unwrap();
+    database.pass(1, RolloutStage::RollingBack).unwrap();
+    assert!(database.rollout().is_over() && !database.rollout().drains(NodeId(1)));
 }
 
 #[test]
 fn a_node_that_is_evicted_is_not_waited_for() {
-    let mut world = TestDatabase::new();
-    world.start(None).unwrap();
-    world.turn_of(3, RolloutStage::Applying);
-    world.ask(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
+    let mut database = TestDatabase::new();
+    database.start(None).unwrap();
+    database.turn_of(3, RolloutStage::Applying);
+    database.ask(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
     for node in [1, 2] {
-        world.turn_of(node, RolloutStage::RollingBack);
+        database.turn_of(node, RolloutStage::RollingBack);
     }
-    world.change(RolloutChange::Finish).unwrap();
+    database.change(RolloutChange::Finish).unwrap();
 }
 
 #[test]
 fn an_aborted_one_is_over_when_the_node_that_was_to_go_back_is_evicted() {
-    let mut world = TestDatabase::new();
-    world.start(Some(baseline(2))).unwrap();
-    world.turn_of(3, RolloutStage::Restarting);
-    world.control(RolloutControl::Abort).unwrap();
-    assert!(!world.rollout().is_over(), "n3 has to go back first");
-    world.ask(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
-    assert!(world.rollout().is_over());
-    world.start(None).unwrap();
+    let mut database = TestDatabase::new();
+    database.start(Some(baseline(2))).unwrap();
+    database.turn_of(3, RolloutStage::Restarting);
+    database.control(RolloutControl::Abort).unwrap();
+    assert!(!database.rollout().is_over(), "n3 must roll back first");
+    database.ask(Command::Evict { node: "n3".parse().unwrap() }).unwrap();
+    assert!(database.rollout().is_over());
+    database.start(None).unwrap();
 }
 
-/// What may come after what, written down a second time.
+/// Checks one transition against an independent specification of the allowed transitions.
 fn judge(before: Option<&RolloutRecord>, after: &RolloutRecord, command: &Command) {
     let Some(before) = before.filter(|before| before.id == after.id) else {
         assert!(after.turn.is_none() && after.done.is_empty() && after.state == RolloutState::Running);
         return;
     };
-    assert!(!before.is_over() || before == after, "what is over stays so");
-    assert!(before.order.len() >= after.order.len(), "nobody is added");
-    let of = |rollout: &RolloutRecord| rollout.turn.as_ref().map(|turn| (turn.node, turn.stage));
-    match (of(before), of(after)) {
+    assert!(!before.is_over() || before == after, "an ended rollout never changes");
+    assert!(before.order.len() >= after.order.len(), "no node is added");
+    let turn_position = |rollout: &RolloutRecord| rollout.turn.as_ref().map(|turn| (turn.node, turn.stage));
+    match (turn_position(before), turn_position(after)) {
         (None, Some((node, stage))) => {
             assert_eq!(stage, RolloutStage::Preparing);
             assert!(before.state == RolloutState::Running && !before.done.contains(&node), "{command:?}");
         }
         (Some((was, from)), Some((is, to))) => {
-            assert_eq!(was, is, "another node's turn began before the one before was over: {command:?}");
-            let place = |stage| STAGES.iter().position(|one| *one == stage).unwrap();
-            let goes_back = to == RolloutStage::RollingBack && (after.target.is_some() || from == to);
-            assert!(from == to || goes_back || place(to) == place(from) + 1, "{from} to {to}");
+            assert_eq!(was, is, "a node's turn began before the previous turn had ended: {command:?}");
+            let place = |stage| STAGES.iter().position(|candidate| *candidate == stage).unwrap();
+            let rolls_back = to == RolloutStage::RollingBack && (after.target.is_some() || from == to);
+            assert!(from == to || rolls_back || place(to) == place(from) + 1, "{from} to {to}");
         }
         (Some((node, from)), None) => {
             let is_done = after.done.contains(&node);
             let skipped = Command::AdvanceRollout { rollout: after.id, change: RolloutChange::Skip { node } };
             let skips = from == RolloutStage::Preparing && *command == skipped;
             assert!(!is_done || from == RolloutStage::Soaking || skips, "done at {from}");
-            // Files that were changed for a target are put back before anything ends without it.
+            // Files that were changed for a target must be rolled back before the turn ends unsuccessfully.
             let changed = !matches!(from, RolloutStage::Preparing | RolloutStage::Draining);
             let evicted = matches!(command, Command::Evict { .. });
             assert!(
@@ -311,45 +311,45 @@ fn judge(before: Option<&RolloutRecord>, after: &RolloutRecord, command: &Comman
     if matches!(after.state, RolloutState::Finished { .. }) && before.state != after.state {
         assert!(after.order.iter().all(|node| after.done.contains(node)));
     }
-    let waits_for_nobody = after.turn.is_none() && matches!(after.state, RolloutState::Aborting { .. });
-    assert!(!waits_for_nobody, "it would never be over: {command:?}");
+    let is_abort_stuck = after.turn.is_none() && matches!(after.state, RolloutState::Aborting { .. });
+    assert!(!is_abort_stuck, "the abort could never complete: {command:?}");
     assert!(before.done.is_subset(&after.done) || matches!(command, Command::Evict { .. }));
 }
 
 #[test]
 fn whatever_is_said_in_whatever_order_one_node_is_touched_at_a_time() {
     for seed in 0..2_000 {
-        let mut chance = Chance(seed);
-        let mut world = TestDatabase::new();
+        let mut rng = Chance(seed);
+        let mut database = TestDatabase::new();
         for _ in 0..80 {
-            let before = world.state.rollout.clone();
+            let before = database.state.rollout.clone();
             let rollout =
-                RolloutId(before.as_ref().map_or(1, |it| it.id.0).saturating_sub(chance.below(8) / 7));
-            // Mostly what fits, so that it gets somewhere.
-            let fits = before.as_ref().and_then(|it| it.turn.clone()).filter(|_| chance.below(4) > 0);
+                RolloutId(before.as_ref().map_or(1, |record| record.id.0).saturating_sub(rng.below(8) / 7));
+            // Usually match the current turn, so that the rollout makes progress.
+            let fits = before.as_ref().and_then(|record| record.turn.clone()).filter(|_| rng.below(4) > 0);
             let (node, stage) = match fits {
                 Some(turn) => (turn.node, turn.stage),
-                None => (chance.node(), chance.stage()),
+                None => (rng.node(), rng.stage()),
             };
             let failure = RolloutFailure { stage, reason: "it broke".to_owned() };
-            let generation = world.state.baselines.len() as u64 + 1;
+            let generation = database.state.baselines.len() as u64 + 1;
             let advance = |change| Command::AdvanceRollout { rollout, change };
-            let command = match chance.below(16) {
+            let command = match rng.below(16) {
                 0 => Command::StartRollout {
                     purpose: RolloutPurpose::Repair,
-                    target: (chance.below(2) == 0).then(|| baseline(generation)),
-                    order: world.state.nodes.keys().copied().collect(),
+                    target: (rng.below(2) == 0).then(|| baseline(generation)),
+                    order: database.state.nodes.keys().copied().collect(),
                     soak_s: 0,
                 },
                 1 => Command::ControlRollout { control: RolloutControl::Pause },
                 2 => Command::ControlRollout { control: RolloutControl::Resume },
-                3 if chance.below(3) == 0 => Command::ControlRollout { control: RolloutControl::Abort },
-                4 if chance.below(10) == 0 => {
+                3 if rng.below(3) == 0 => Command::ControlRollout { control: RolloutControl::Abort },
+                4 if rng.below(10) == 0 => {
                     Command::Evict { node: format!("n{}", node.0).parse().unwrap() }
                 }
                 5 => advance(RolloutChange::Fail { node, failure }),
                 6 => advance(RolloutChange::Finish),
-                7..=9 => advance(RolloutChange::Begin { node: chance.node() }),
+                7..=9 => advance(RolloutChange::Begin { node: rng.node() }),
                 10 => advance(RolloutChange::Skip { node }),
                 _ => advance(RolloutChange::Pass {
                     node,
@@ -358,11 +358,11 @@ fn whatever_is_said_in_whatever_order_one_node_is_touched_at_a_time() {
                     remarks: BTreeSet::new(),
                 }),
             };
-            let refused = world.ask(command.clone()).is_err();
+            let refused = database.ask(command.clone()).is_err();
             if refused {
-                assert_eq!(before, world.state.rollout, "a refused {command:?} changed something");
+                assert_eq!(before, database.state.rollout, "a refused {command:?} changed something");
             }
-            if let Some(after) = &world.state.rollout {
+            if let Some(after) = &database.state.rollout {
                 judge(before.as_ref(), after, &command);
             }
         }

@@ -1,16 +1,16 @@
-//! The newest vote and the newest log entry that this node has acknowledged, noted outside of its database file.
+//! Records the latest vote and log entry that this node has acknowledged, outside the database file.
 //!
-//! Others build on what a node has acknowledged: a leader on its vote, a client on an entry that a majority has. A file
-//! that lost some of it, because it was restored from a backup or its disk had reported a write too early, would let the
-//! node vote twice in one term, or elect a leader that lacks committed entries. So both are noted in a second place too
-//! ([`PositionNote`]), and compared at the next start:
+//! Other parties rely on a node's acknowledgements: a leader on its vote, and a client on an entry that a majority has
+//! stored. A file can lose acknowledged data if it is restored from a backup, or if its disk reports a write as durable
+//! too early. The node could then vote twice in one term, or elect a leader that lacks committed entries. To prevent
+//! this, both values are also written to a second location ([`PositionNote`]) and compared with the file at startup:
 //!
-//! * A vote that the file lacks is put back.
-//! * As long as the log does not reach the noted entry, this node votes only for candidates that have that entry, and is
-//!   none itself: the rule that its own log would enforce if it were whole. A leader sends it what it lacks.
+//! * A vote that is missing from the file is restored.
+//! * Until the log reaches the recorded entry, this node votes only for candidates that have that entry, and does not
+//!   campaign itself. An intact log would restrict its votes in the same way. The leader resends the entries.
 //!
-//! The second place need not outlive the machine. Where it was lost as well, nothing is noticed here; a leader notices
-//! it of its followers (`network.rs`).
+//! The second location is not required to survive a reboot. If it is lost too, this module detects nothing, but a
+//! leader still detects the loss on its followers (`network.rs`).
 
 use super::record::{self, Name};
 use super::standing::Lost;
@@ -20,74 +20,74 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Why no vote is asked for, and none is given.
+/// The reason for which a node that has lost entries refuses to request or grant a vote.
 pub(crate) const LACKS_ENTRIES: &str =
-    "this node has lost changes that it had acknowledged, and elects only a node that has them";
+    "this node has lost acknowledged log entries and votes only for a candidate that has them";
 
-/// Keeps a short record in another place than the database file.
+/// Stores one short record outside the database file.
 pub trait PositionNote: Send + Sync + 'static {
-    /// The record that was written last, if it is still there.
+    /// Returns the most recently written record, if it still exists.
     fn read(&self) -> Option<Vec<u8>>;
 
-    /// Replaces the record. It has to outlive this process, and no more: it is written for every change, so it must
-    /// not wait for a disk.
+    /// Replaces the record. The record must survive the exit of this process, but need not be durable. This is called
+    /// for every change, so it must not wait for a disk.
     fn write(&self, record: &[u8]);
 }
 
-/// What was acknowledged.
+/// The latest vote and log entry that a node has acknowledged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Position {
     pub(crate) vote: Option<Vote>,
     pub(crate) last: Option<LogId>,
 }
 
-/// The position, here and in its note; and what is known of the other nodes'.
+/// Tracks this node's acknowledged position, mirrors it to the [`PositionNote`], and tracks the positions of peers.
 pub(crate) struct Acknowledged {
     note: Option<Arc<dyn PositionNote>>,
     position: Mutex<Position>,
     peers: Mutex<BTreeMap<NodeId, PeerPosition>>,
 }
 
-/// What a peer has acknowledged to this node as its leader.
+/// The acknowledgements that this node, as leader, has received from one peer.
 #[derive(Debug, Clone, Copy, Default)]
 struct PeerPosition {
-    /// The newest entry, and the leader's term.
+    /// The leader's term, and the latest entry that the peer acknowledged in that term.
     acknowledged: Option<(u64, LogId)>,
-    /// What it was found to lack last.
+    /// The most recently detected loss of entries on the peer.
     lost: Option<Lost>,
 }
 
 impl Acknowledged {
-    /// Takes up what was noted, or what is in the file where that is newer.
+    /// Initializes the vote and the last entry, each from the note or from the database file, whichever is newer.
     pub(crate) fn new(note: Option<Arc<dyn PositionNote>>, in_file: Position) -> Self {
         let noted = note.as_ref().and_then(|note| note.read()).and_then(|record| {
             let noted = record::unseal::<Position>(Name::Acknowledged, &record);
-            noted.inspect_err(|error| tracing::warn!(%error, "what was acknowledged is not known")).ok()
+            noted.inspect_err(|error| tracing::warn!(%error, "could not read the last acknowledged position")).ok()
         });
         let noted = noted.unwrap_or_default();
-        let age = |vote: &Option<Vote>| vote.map(|vote| (vote.leader_id.term, vote.committed));
-        let vote = if age(&noted.vote) > age(&in_file.vote) { noted.vote } else { in_file.vote };
-        let known = Self { note, position: Mutex::default(), peers: Mutex::default() };
-        known.update(|position| *position = Position { vote, last: noted.last.max(in_file.last) });
-        known
+        let recency = |vote: &Option<Vote>| vote.map(|vote| (vote.leader_id.term, vote.committed));
+        let vote = if recency(&noted.vote) > recency(&in_file.vote) { noted.vote } else { in_file.vote };
+        let tracker = Self { note, position: Mutex::default(), peers: Mutex::default() };
+        tracker.update(|position| *position = Position { vote, last: noted.last.max(in_file.last) });
+        tracker
     }
 
     pub(crate) fn position(&self) -> Position {
         *self.position.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A vote is on the disk.
+    /// Records that `vote` is durable.
     pub(crate) fn voted(&self, vote: Vote) {
         self.update(|position| position.vote = Some(vote));
     }
 
-    /// The log is on the disk up to this entry.
+    /// Records that the log is durable up to and including `last`.
     pub(crate) fn appended(&self, last: LogId) {
         self.update(|position| position.last = position.last.max(Some(last)));
     }
 
-    /// A leader is about to have the log cut from `before` to `last`. Entries that are missing already stay
-    /// acknowledged.
+    /// Records that the log is about to be truncated from `before` to `last` at a leader's request. If acknowledged
+    /// entries are already missing from the log, the position does not change.
     pub(crate) fn truncated(&self, before: Option<LogId>, last: Option<LogId>) {
         self.update(|position| {
             if position.last <= before {
@@ -96,32 +96,32 @@ impl Acknowledged {
         });
     }
 
-    /// The newest entry that a peer has acknowledged to the leader of this term, this node.
+    /// Returns the latest entry that `peer` has acknowledged to this node as the leader of `term`.
     pub(crate) fn by_peer(&self, peer: NodeId, term: u64) -> Option<LogId> {
-        let acknowledged = self.of_peer(peer, |of| of.acknowledged);
-        acknowledged.filter(|(of, _)| *of == term).map(|(_, last)| last)
+        let acknowledged = self.of_peer(peer, |position| position.acknowledged);
+        acknowledged.filter(|(acknowledged_term, _)| *acknowledged_term == term).map(|(_, last)| last)
     }
 
-    /// A peer has acknowledged an entry to the leader of this term.
+    /// Records that `peer` has acknowledged the entry `last` to this node as the leader of `term`.
     pub(crate) fn peer_appended(&self, peer: NodeId, term: u64, last: LogId) {
         let last = self.by_peer(peer, term).map_or(last, |before| before.max(last));
-        self.of_peer(peer, |of| of.acknowledged = Some((term, last)));
+        self.of_peer(peer, |position| position.acknowledged = Some((term, last)));
     }
 
-    /// A peer lacks an entry that it has acknowledged.
+    /// Records that `peer` no longer has an entry that it acknowledged.
     pub(crate) fn peer_lost(&self, peer: NodeId, acknowledged: LogId) {
-        self.of_peer(peer, |of| {
-            *of = PeerPosition { acknowledged: None, lost: Some(Lost { acknowledged: acknowledged.index }) };
+        self.of_peer(peer, |position| {
+            *position = PeerPosition { acknowledged: None, lost: Some(Lost { acknowledged: acknowledged.index }) };
         });
     }
 
-    /// What a peer was found to lack last.
+    /// Returns the most recently detected loss of entries on `peer`.
     pub(crate) fn lost_by(&self, peer: NodeId) -> Option<Lost> {
-        self.of_peer(peer, |of| of.lost)
+        self.of_peer(peer, |position| position.lost)
     }
 
-    fn of_peer<T>(&self, peer: NodeId, look: impl FnOnce(&mut PeerPosition) -> T) -> T {
-        look(self.peers.lock().unwrap_or_else(PoisonError::into_inner).entry(peer).or_default())
+    fn of_peer<T>(&self, peer: NodeId, access: impl FnOnce(&mut PeerPosition) -> T) -> T {
+        access(self.peers.lock().unwrap_or_else(PoisonError::into_inner).entry(peer).or_default())
     }
 
     fn update(&self, change: impl FnOnce(&mut Position)) {

@@ -1,4 +1,4 @@
-//! Answers to peers: each message is checked, passed on to openraft, and answered with what leases need of it.
+//! Handles requests from peers: validates each one, passes it to openraft, and adds lease evidence to the response.
 
 use super::acknowledged::LACKS_ENTRIES;
 use super::handle::Engine;
@@ -18,7 +18,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 impl<R: AsyncRuntime> Engine<R> {
-    /// Decodes a message, if it is its sender's own and does not contradict itself.
+    /// Decodes a request, and verifies that it names `from` as its sender and is internally consistent.
     fn checked_request(from: NodeId, message: &[u8]) -> Result<PeerRequest<R>, RefusedMessage> {
         let request: PeerRequest<R> = decode(message)?;
         let claimed = request.sender();
@@ -31,18 +31,17 @@ impl<R: AsyncRuntime> Engine<R> {
         Ok(request)
     }
 
-    /// Acts on a message of the peer `from`, as the transport has authenticated it, and returns the
-    /// answer to be sent back.
+    /// Handles a message from the peer `from`, which the transport has authenticated, and returns the encoded response.
     ///
     /// # Errors
-    /// [`RefusedMessage`]: it was not acted upon.
+    /// [`RefusedMessage`] if the message was rejected without being processed.
     pub async fn handle(&self, from: NodeId, message: &[u8]) -> Result<Vec<u8>, RefusedMessage> {
         let request = self.readable(Self::checked_request(from, message)?)?;
         let raft = &self.0.raft;
         let now = <InstantOf<Types<R>> as Instant>::now();
-        let led_in = request.term_of_leader();
-        if let Some(why) = self.refusal(&request) {
-            return encode(&Answer { reply: PeerReply::<R>::Stopped(why), evidence_ns: None });
+        let leader_term = request.term_of_leader();
+        if let Some(reason) = self.refusal(&request) {
+            return encode(&Answer { reply: PeerReply::<R>::Stopped(reason), evidence_ns: None });
         }
         let reply = match request {
             PeerRequest::Append { quorum_age_ms, request } => {
@@ -74,16 +73,16 @@ impl<R: AsyncRuntime> Engine<R> {
             PeerRequest::Log { after, .. } => Ok(self.log_after(after)),
         };
         let reply = reply.unwrap_or_else(|error| PeerReply::<R>::Stopped(error.to_string()));
-        // openraft carries out its commands in their order, and an answer waits for the vote written before
-        // it: an answer that accepts implies that the term is on this disk. (A heartbeat that is answered
-        // early looks at the vote on the disk itself.) Read last of all: what is accepted is answered now.
-        let accepted = led_in.filter(|term| reply.accepts_leader(*term));
+        // openraft executes commands in order, and a response waits for any earlier vote write, so an accepting
+        // response implies that the term is durable here. (The heartbeat fast path checks the durable vote itself.)
+        // The evidence is read last, because its age must refer to the time at which the response is sent.
+        let accepted = leader_term.filter(|term| reply.accepts_leader(*term));
         let evidence = accepted.and_then(|term| self.0.peers.hooks.answered_older(term));
         let evidence_ns = evidence.and_then(|age| u64::try_from(age.as_nanos()).ok());
         encode(&Answer { reply, evidence_ns })
     }
 
-    /// Why a request is not passed on to openraft, if it is not.
+    /// Returns the reason why `request` must not be passed to openraft, if there is one.
     fn refusal(&self, request: &PeerRequest<R>) -> Option<String> {
         if let Some(term) = request.term_of_leader().filter(|term| !self.0.peers.hooks.hears(*term)) {
             return Some(format!("the leader of term {term} has been replaced"));
@@ -107,20 +106,21 @@ impl<R: AsyncRuntime> Engine<R> {
         self.0.peers.logs.diverges(&request.vote, request.prev_log_id.into_iter().chain(sent))
     }
 
-    /// openraft answers a heartbeat when everything it accepted before is on the disk, so a disk that
-    /// stalls would cost a leader its quorum. A heartbeat asks only whether this node still holds to
-    /// its leader. That it does is known as soon as openraft has looked at the heartbeat, provided
-    /// that the vote which it holds to is on the disk.
+    /// Responds to a heartbeat without waiting for pending log writes.
+    ///
+    /// openraft responds to a heartbeat only after everything that it accepted earlier is durable, so a stalled disk
+    /// would cost the leader its quorum. A heartbeat only has to confirm that this node still follows the leader. That
+    /// is known as soon as openraft has processed the heartbeat, provided that the leader's vote is durable here.
     async fn answer_heartbeat(
         &self,
         request: AppendEntriesRequest<Types<R>>,
     ) -> Result<AppendEntriesResponse<Types<R>>, RaftError<Types<R>>> {
         let vote = request.vote;
         let answer = pin!(self.0.raft.append_entries(request));
-        // Asked second, so it is answered when the heartbeat was looked at; polled second, so a
-        // heartbeat that is refused is refused.
-        let holds = pin!(self.0.raft.with_raft_state(move |state| *state.vote_ref() == vote));
-        match select(answer, holds).await {
+        // Submitted second, so it completes after openraft has processed the heartbeat. Polled second, so a rejection
+        // of the heartbeat takes precedence.
+        let follows_leader = pin!(self.0.raft.with_raft_state(move |state| *state.vote_ref() == vote));
+        match select(answer, follows_leader).await {
             Either::Left((answer, _)) => answer,
             Either::Right((Ok(true), _)) if self.0.peers.logs.vote() == Some(vote) => {
                 Ok(AppendEntriesResponse::Success)

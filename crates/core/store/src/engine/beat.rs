@@ -1,16 +1,16 @@
-//! The daemon's runtime: tokio, with one beat for all.
+//! The daemon's async runtime: tokio, with periodic timers aligned to shared ticks.
 //!
-//! A wake-up costs an idle machine far more than what is then looked at. openraft looks at its timers
-//! five times per heartbeat, at moments of its own; the daemon has a dozen parts that look at something
-//! from time to time. Here all of them wake at the same moments, counted from one beginning: with
-//! heartbeats every 100 ms, an idle node wakes 30 times a second for its timers and not 100 times.
+//! On an idle machine, a wake-up costs far more than the work that follows it. openraft checks its timers five times
+//! per heartbeat interval on its own schedule, and the daemon has about a dozen periodic tasks. Aligning the timers to
+//! ticks with a common origin coalesces their wake-ups: with a heartbeat interval of 100 ms, timers wake an idle node
+//! 30 times per second instead of 100.
 //!
-//! The moments of [`beat`] are whole parts of a second of the wall clock, so they are the same on all nodes whose clocks
-//! agree. The heartbeats of all others then arrive together, and wake a node once. Those of openraft's timers differ from
-//! node to node: two nodes that look at the same moment would stand for election at the same moment.
+//! The ticks of [`next_tick`] are aligned to the wall-clock second, so they coincide on all nodes whose clocks agree.
+//! The heartbeats of all peers then arrive together and cause one wake-up. The ticks of openraft's timers differ
+//! between nodes, because two nodes that checked their election timers at the same instant would campaign together.
 //!
-//! What it costs: a timer of openraft (an election time-out, a heartbeat that is due) is seen up to
-//! half a heartbeat late. Nothing here may come early.
+//! The cost is that an openraft timer (an election timeout or a due heartbeat) fires up to half a heartbeat interval
+//! late. No timer may ever fire early.
 
 use openraft::OptionalSend;
 use openraft::async_runtime::{AsyncRuntime, Instant};
@@ -20,42 +20,42 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-/// Waits for the next of the moments that are `every` apart, counted from one beginning for all.
+/// Waits for the next tick of period `every`. Ticks of all periods are counted from one process-wide origin.
 pub fn beat(every: Duration) -> impl Future<Output = ()> + Send {
     static FIRST: LazyLock<TokioInstant> = LazyLock::new(begin_of_second);
     TokioRuntime::sleep_until(next(*FIRST, TokioInstant::now(), every))
 }
 
-/// When the present second of the wall clock began.
-#[expect(clippy::disallowed_methods, reason = "nothing is decided by it: it only moves all beats together")]
+/// Returns the monotonic instant at which the current wall-clock second began.
+#[expect(clippy::disallowed_methods, reason = "only sets the phase of the ticks; no decision depends on it")]
 fn begin_of_second() -> TokioInstant {
     let (now, wall) = (TokioInstant::now(), SystemTime::now());
-    let since_1970 = wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    now - Duration::from_nanos(since_1970.subsec_nanos().into())
+    let since_epoch = wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    now - Duration::from_nanos(since_epoch.subsec_nanos().into())
 }
 
-/// The runtime of the daemon.
+/// The daemon's implementation of openraft's `AsyncRuntime`.
 #[derive(Debug)]
 pub struct Tokio(TokioRuntime);
 
-/// How far the moments are apart at which openraft looks at its timers; zero: as it likes.
+/// The tick period of openraft's timers, in microseconds. Zero disables the alignment.
 static LOOK_US: AtomicU64 = AtomicU64::new(0);
 
-/// From now on openraft's timers are looked at twice per heartbeat. One for the whole process: a daemon
-/// has one engine, and engines of tests that differ only look more often or more seldom.
+/// Aligns openraft's timers to two ticks per heartbeat interval. The setting is process-wide: a daemon has one engine,
+/// and test engines with other intervals only check their timers more or less often.
 pub fn engine_follows(heartbeat: Duration) {
     let half = u64::try_from(heartbeat.as_micros() / 2).unwrap_or(0);
     LOOK_US.store(half, Ordering::Relaxed);
 }
 
-/// The first moment after `at` that is a multiple of `every` after `first`.
+/// Returns the first instant after `at` that is a whole multiple of `every` after `first`.
 fn next(first: TokioInstant, at: TokioInstant, every: Duration) -> TokioInstant {
     let every_us = every.as_micros().max(1);
-    let beats = (at - first).as_micros() / every_us + 1;
-    first + Duration::from_micros(u64::try_from(beats * every_us).unwrap_or(u64::MAX))
+    let ticks = (at - first).as_micros() / every_us + 1;
+    first + Duration::from_micros(u64::try_from(ticks * every_us).unwrap_or(u64::MAX))
 }
 
-/// tokio's in everything but the one wait that openraft uses for its timers.
+/// Delegates to tokio, except for `sleep_until`, which openraft uses for its timers.
 impl AsyncRuntime for Tokio {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
@@ -136,6 +136,6 @@ mod tests {
             before = then;
             at += Duration::from_micros(7_001);
         }
-        assert_eq!(next(first, before, every) - before, every, "a moment's next is the one after it");
+        assert_eq!(next(first, before, every) - before, every, "the tick after a tick is one period later");
     }
 }

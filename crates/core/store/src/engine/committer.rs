@@ -5,8 +5,8 @@ use super::executor::DiskExecutor;
 use super::failure::guarded;
 use std::sync::Arc;
 
-/// Takes everything that waits, writes it in one transaction, tells those who wait; until the disk
-/// is closed. While it writes, the next batch gathers.
+/// Writes all queued jobs in one transaction and reports the result to each job, until the disk is closed. Jobs that
+/// are submitted during a transaction form the next batch.
 pub(super) async fn run(disk: Arc<Disk>, executor: Arc<dyn DiskExecutor>) {
     while let Some(batch) = disk.next_batch().await {
         executor.latency().await;

@@ -1,11 +1,10 @@
-//! The one queue in front of the one file.
+//! The write queue of the database file.
 //!
-//! Everything that is written (entries, votes, truncations, purges, snapshots) is a [`Job`] in
-//! this queue, so the order in which things reach the disk is the order in which openraft asked
-//! for them, which its correctness needs. The committer takes *everything* that waits and
-//! writes it in one transaction: under load, many entries share one fsync.
+//! Every write (entries, votes, truncations, purges, snapshots) is a [`Job`] in this queue, so writes reach the disk
+//! in the order in which openraft issued them. openraft's correctness depends on that order. The committer writes all
+//! queued jobs in one transaction, so under load many entries share one fsync (group commit).
 //!
-//! The queue knows no runtime: it is a mutex and a waker.
+//! The queue consists of a mutex and a waker, and is independent of the async runtime.
 
 use super::failure::{Failure, guarded};
 use super::open::tables::{LOG, SINGLE};
@@ -17,39 +16,39 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::task::{Poll, Waker};
 
-/// A change of the file.
+/// One modification of the database file.
 #[derive(Debug)]
 pub(crate) enum Write {
-    /// Puts a single record.
+    /// Stores a singleton record.
     Single(Name, Vec<u8>),
-    /// Puts a log entry.
+    /// Stores a log entry.
     Entry(u64, Vec<u8>),
-    /// Removes every entry from this one on.
+    /// Removes the entry at this index and all later entries.
     TruncateFrom(u64),
-    /// Removes every entry up to and including this one.
+    /// Removes the entry at this index and all earlier entries.
     PurgeTo(u64),
 }
 
-/// Told what became of a job, after the fsync or its failure.
+/// The callback that receives the result of a job after the fsync has succeeded or failed.
 pub(crate) type Done = Box<dyn FnOnce(Result<(), Failure>) + Send>;
 
-/// Writes that are made in one transaction, whole or not at all.
+/// Writes that are applied atomically, in one transaction.
 pub(crate) struct Job {
     pub(crate) writes: Vec<Write>,
     pub(crate) done: Done,
 }
 
-/// One database file, open.
+/// An open database file and its write queue.
 pub(crate) struct Disk {
     queue: Mutex<Queue>,
-    /// Absent once closed; whoever still reads then is told so.
+    /// `None` once the file is closed. Later reads return an error.
     file: RwLock<Option<Database>>,
 }
 
 #[derive(Default)]
 struct Queue {
     jobs: Vec<Job>,
-    /// The newest commit pointer, not yet written. See [`Disk::note_committed`].
+    /// The latest commit pointer, if it has not been written yet. See [`Disk::queue_commit_pointer`].
     committed: Option<Vec<u8>>,
     committed_is_due: bool,
     closing: bool,
@@ -70,7 +69,7 @@ impl Disk {
         Self { queue: Mutex::default(), file: RwLock::new(Some(file)) }
     }
 
-    /// Queues writes; `done` is called once they are on the disk, or never will be.
+    /// Queues writes. `done` is called once they are durable or have failed.
     pub(crate) fn submit(&self, writes: Vec<Write>, done: Done) {
         let mut queue = self.queue();
         if let Some(failure) = queue.failure.clone().or_else(|| queue.closing.then(closed)) {
@@ -82,40 +81,38 @@ impl Disk {
         queue.wake();
     }
 
-    /// Queues writes, now; the future that is returned waits for them.
+    /// Queues writes immediately, and returns a future that completes once they are durable or have failed.
     pub(crate) fn write(&self, writes: Vec<Write>) -> impl Future<Output = Result<(), Failure>> + use<> {
-        let (told, outcome) = oneshot::channel();
-        // The receiver may be gone when its caller was cancelled; the write happens all the same.
-        self.submit(writes, Box::new(|result| drop(told.send(result))));
+        let (sender, outcome) = oneshot::channel();
+        // The receiver is gone if the caller was cancelled. The write is performed regardless.
+        self.submit(writes, Box::new(|result| drop(sender.send(result))));
         async { outcome.await.unwrap_or_else(|_| Err(closed())) }
     }
 
-    /// Remembers how far the log is committed. It is written with the next batch, in its order,
-    /// and not before [`Disk::flush_committed`] if no batch comes. Returns whether it is the first
-    /// that waits, so that its caller arranges for that flush.
+    /// Queues the commit pointer. It is written at the end of the next batch, or by [`Disk::flush_committed`] if no
+    /// batch follows. Returns `true` if no pointer was pending, in which case the caller must schedule that flush.
     ///
-    /// The pointer is a convenience, not a promise: every committed entry is on a majority's disks
-    /// already, and is applied again after a restart as soon as a leader says that it is
-    /// committed. So it need not cost an fsync per write. Queued behind the entries that it speaks
-    /// of, it can never point past them.
+    /// Safety does not depend on the pointer: every committed entry is already durable on a majority, and is applied
+    /// again after a restart as soon as a leader reports it as committed. The pointer therefore does not need an fsync
+    /// per write. It is queued after the entries that it covers, so it can never point past them.
     pub(crate) fn note_committed(&self, record: Vec<u8>) -> bool {
         self.queue().committed.replace(record).is_none()
     }
 
-    /// Writes the commit pointer now, unless a batch took it along.
+    /// Triggers the write of the pending commit pointer, unless a batch has already included it.
     pub(crate) fn flush_committed(&self) {
         let mut queue = self.queue();
         queue.committed_is_due = queue.committed.is_some();
         queue.wake();
     }
 
-    /// The first failure, if there was one.
+    /// Returns the first write error, if any.
     pub(crate) fn failure(&self) -> Option<Failure> {
         self.queue().failure.clone()
     }
 
-    /// Lets the committer write what is queued, close the file and end; nothing is accepted any
-    /// more. The future that is returned waits until the file is released.
+    /// Stops accepting writes, and tells the committer to drain the queue, close the file and exit. The returned future
+    /// completes when the file has been released.
     pub(crate) fn close(&self) -> impl Future<Output = ()> + use<> {
         let (waiting, released) = oneshot::channel::<()>();
         let mut queue = self.queue();
@@ -125,39 +122,39 @@ impl Disk {
             queue.waiting_for_release.push(waiting);
         }
         queue.wake();
-        // Never sent to: dropped, when the file is released.
+        // No value is ever sent: the sender is dropped when the file is released.
         async {
             let _ = released.await;
         }
     }
 
-    /// The records of the entries in `range` that are on the disk, in order.
+    /// Returns the stored records of the entries in `range`, in index order.
     pub(crate) fn entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, Failure> {
         guarded("reading the log", || self.read_entries(range))
     }
 
     fn read_entries(&self, range: Range<u64>) -> Result<Vec<(u64, Vec<u8>)>, Failure> {
-        let what = "reading the log";
+        let operation = "reading the log";
         let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
         let transaction =
-            file.as_ref().ok_or_else(closed)?.begin_read().map_err(|e| Failure::new(what, e))?;
-        let log = transaction.open_table(LOG).map_err(|e| Failure::new(what, e))?;
+            file.as_ref().ok_or_else(closed)?.begin_read().map_err(|e| Failure::new(operation, e))?;
+        let log = transaction.open_table(LOG).map_err(|e| Failure::new(operation, e))?;
         log.range(range)
-            .map_err(|e| Failure::new(what, e))?
+            .map_err(|e| Failure::new(operation, e))?
             .map(|row| row.map(|(index, record)| (index.value(), record.value().to_vec())))
             .collect::<Result<_, _>>()
-            .map_err(|e| Failure::new(what, e))
+            .map_err(|e| Failure::new(operation, e))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        // Nothing panics while it holds this lock.
+        // No code panics while holding this lock.
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The committer's side.
+/// Operations that only the committer uses.
 impl Disk {
-    /// Everything that waits, as soon as something does; nothing once the disk is to be closed.
+    /// Waits for queued work and takes all of it. Returns `None` once the disk is closing and the queue is empty.
     pub(super) async fn next_batch(&self) -> Option<Batch> {
         std::future::poll_fn(|context| {
             let mut queue = self.queue();
@@ -174,19 +171,19 @@ impl Disk {
         .await
     }
 
-    /// One transaction, one fsync.
+    /// Writes `batch` in one transaction with one fsync.
     pub(super) fn commit(&self, batch: &Batch) -> Result<(), Failure> {
         if let Some(failure) = self.failure() {
             return Err(failure);
         }
-        let what = "writing the database";
+        let operation = "writing the database";
         let file = self.file.read().unwrap_or_else(PoisonError::into_inner);
         let file = file.as_ref().ok_or_else(closed)?;
-        let mut transaction = file.begin_write().map_err(|e| Failure::new(what, e))?;
-        transaction.set_durability(Durability::Immediate).map_err(|e| Failure::new(what, e))?;
+        let mut transaction = file.begin_write().map_err(|e| Failure::new(operation, e))?;
+        transaction.set_durability(Durability::Immediate).map_err(|e| Failure::new(operation, e))?;
         {
-            let mut log = transaction.open_table(LOG).map_err(|e| Failure::new(what, e))?;
-            let mut single = transaction.open_table(SINGLE).map_err(|e| Failure::new(what, e))?;
+            let mut log = transaction.open_table(LOG).map_err(|e| Failure::new(operation, e))?;
+            let mut single = transaction.open_table(SINGLE).map_err(|e| Failure::new(operation, e))?;
             let mut put = |name: Name, record: &[u8]| single.insert(name.key(), record).map(drop);
             for write in batch.jobs.iter().flat_map(|job| &job.writes) {
                 match write {
@@ -195,28 +192,28 @@ impl Disk {
                     Write::TruncateFrom(index) => log.retain_in(*index.., |_, _| false),
                     Write::PurgeTo(index) => log.retain_in(..=*index, |_, _| false),
                 }
-                .map_err(|e| Failure::new(what, e))?;
+                .map_err(|e| Failure::new(operation, e))?;
             }
             if let Some(record) = &batch.committed {
-                put(Name::Committed, record).map_err(|e| Failure::new(what, e))?;
+                put(Name::Committed, record).map_err(|e| Failure::new(operation, e))?;
             }
         }
-        transaction.commit().map_err(|e| Failure::new(what, e))
+        transaction.commit().map_err(|e| Failure::new(operation, e))
     }
 
-    /// From now on everything fails with the first failure.
+    /// Records a write error. All later writes fail with the first recorded error.
     pub(super) fn fail(&self, failure: Failure) {
         let mut queue = self.queue();
         queue.failure.get_or_insert(failure);
     }
 
-    /// Gives the file back: its lock is free when this returns.
+    /// Closes the file. The file lock has been released when this returns.
     pub(super) fn release(&self) {
         let file = self.file.write().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Err(error)) = file.map(Database::close)
             && self.failure().is_none()
         {
-            tracing::warn!(%error, "the database file was not closed cleanly; it is recovered when it is opened");
+            tracing::warn!(%error, "could not close the database file cleanly; it will be recovered when opened");
         }
         let mut queue = self.queue();
         queue.released = true;
@@ -233,5 +230,5 @@ impl Queue {
 }
 
 fn closed() -> Failure {
-    Failure::other("using the database", "it is closed")
+    Failure::other("using the database", "the database is closed")
 }

@@ -1,25 +1,23 @@
-//! Runs the committer, and measures how long its disk takes.
+//! Runs the committer, and lets simulations inject disk latency.
 
 use super::BoxFuture;
 
-/// Runs the one task that blocks on the disk.
+/// Runs the committer, the only task that blocks on disk writes.
 ///
-/// In the daemon it has a thread of its own, so that an fsync delays nobody but those who wait
-/// for it. In a simulation it is a task like every other, and the disk is as slow as the
-/// simulation says.
+/// In the daemon, the committer has a dedicated thread, so an fsync delays only the tasks that wait for it. In a
+/// simulation, it is an ordinary task, and the simulation controls the disk latency.
 pub trait DiskExecutor: Send + Sync + 'static {
-    /// Runs `committer` until it is done, which is when the engine is shut down. It blocks inside
-    /// its polls.
+    /// Starts `committer`, which runs until the engine is shut down. The future blocks while it is polled.
     ///
     /// # Errors
-    /// The operating system's, where it cannot be started.
+    /// The operating system's error if the task cannot be started.
     fn run(&self, committer: BoxFuture<()>) -> std::io::Result<()>;
 
-    /// Awaited before every transaction.
+    /// Returns the artificial delay that the committer awaits before each transaction.
     fn latency(&self) -> BoxFuture<()>;
 }
 
-/// A thread for each database.
+/// Runs each committer on a dedicated thread, without added latency.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DedicatedThread;
 

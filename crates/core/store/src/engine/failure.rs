@@ -1,18 +1,18 @@
-//! Failures after which storage no longer works.
+//! Fatal storage errors.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-/// The first failure of the disk. From then on the engine acknowledges nothing: after a failed
-/// fsync nobody knows what is on the disk, and asking again is known to lie (the kernel reports a
-/// failed write-back once and then forgets it).
+/// A fatal storage error. After the first one, the engine acknowledges nothing further: the contents of the disk are
+/// unknown after a failed fsync, and a retry can falsely succeed, because the kernel reports a failed write-back only
+/// once.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("{what}: {source}")]
+#[error("storage error while {what}: {source}")]
 pub struct Failure {
-    /// What was being done.
+    /// The operation that failed, such as "writing the database".
     pub what: &'static str,
-    /// The error of the disk.
+    /// The underlying I/O error.
     #[source]
     pub source: Arc<io::Error>,
 }
@@ -26,7 +26,7 @@ impl Failure {
         Self { what, source: Arc::new(io::Error::other(message.into())) }
     }
 
-    /// The kind of I/O error; [`io::ErrorKind::StorageFull`] is the one that heals by itself.
+    /// Returns the kind of I/O error. Only [`io::ErrorKind::StorageFull`] is recovered from automatically.
     #[must_use]
     pub fn kind(&self) -> io::ErrorKind {
         self.source.kind()
@@ -39,18 +39,18 @@ impl From<Failure> for io::Error {
     }
 }
 
-/// redb asserts where a file contradicts itself. Such a panic must not leave those who wait without an
-/// answer, nor take a task down that others depend on: it is a failure like any other.
+/// Runs `work` and converts a panic into a [`DiskError`]. redb panics on an inconsistent file. Such a panic must not
+/// leave waiting callers without a result, or terminate a task that other tasks depend on.
 pub(crate) fn guarded<T>(
     what: &'static str,
     work: impl FnOnce() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        Err(Failure::other(what, "an internal check failed; the file was altered while it was in use"))
+        Err(Failure::other(what, "an internal check failed; the file was modified while it was in use"))
     })
 }
 
-/// Keeps the operating system's error, kind included, where redb wraps one.
+/// Converts a redb error to an I/O error. A wrapped operating system error is preserved, including its kind.
 pub(crate) fn io_error(error: redb::Error) -> io::Error {
     match error {
         redb::Error::Io(error) => error,

@@ -1,8 +1,8 @@
-//! Forcing a quorum: a node whose majority is lost for good becomes the only voter of its own database.
+//! Forced quorum: makes a node whose majority is permanently lost the only voter of its database.
 //!
-//! Of the voters that are left, the one whose log ends latest has every committed change. If that is the witness, the node
-//! takes over what the witness has. The rules that keep a lost node from going on as well are the caller's
-//! (`membership`, test `forced_quorum`).
+//! Among the surviving voters, the one with the most up-to-date log has every committed change. If that voter is the
+//! witness, the node adopts the witness's log. The caller enforces the rules that prevent a lost node from continuing
+//! as well (crate `membership`, test `forced_quorum`).
 
 use super::committer;
 use super::disk::Write;
@@ -24,10 +24,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the witness may take to send its log.
+/// The time that the witness has to send its log.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The changes of a witness from the last one on that is committed here, unsealed.
+/// The decrypted log of a witness, following the last entry that is committed on this node.
 #[derive(Default)]
 pub struct WitnessLog {
     snapshot: Option<StoredSnapshot<ClusterState>>,
@@ -41,12 +41,12 @@ impl WitnessLog {
     }
 }
 
-/// What surviving nodes compare before one of them is forced. Sent between nodes.
+/// The log state that surviving nodes exchange and compare before quorum is forced on one of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSummary {
     /// Term and index of the last entry.
     pub last_entry: Option<(u64, u64)>,
-    /// The voters that the log names last: two sets during a joint change.
+    /// The voters of the latest membership in the log. There are two sets during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,
 }
 
@@ -54,68 +54,68 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Summarises the log of this node.
     #[must_use]
     pub fn log_summary(&self) -> LogSummary {
-        let voters = self.with_metrics(|it| it.membership_config.membership().get_joint_config().clone());
+        let voters = self.with_metrics(|metrics| metrics.membership_config.membership().get_joint_config().clone());
         LogSummary { last_entry: self.0.peers.logs.last().map(|id| (id.leader_id.term, id.index)), voters }
     }
 
-    /// Fetches what a witness has beyond the changes that are committed here.
+    /// Fetches the entries of `witness` that follow the last entry that is committed on this node.
     ///
     /// # Errors
-    /// Why there is no answer that can be used.
+    /// A description of the problem if the witness returns no usable response.
     pub async fn witness_log(&self, witness: NodeId) -> Result<WitnessLog, String> {
         let after = self.with_metrics(|metrics| metrics.last_applied);
         if let Ok(entries) = self.fetch_log(witness, after).await {
             return Ok(WitnessLog { snapshot: None, after, entries });
         }
-        // Its log begins later: what comes before that is in its snapshot.
+        // The witness's log starts later, so the earlier entries must come from its snapshot.
         let mut snapshot =
-            self.fetch_snapshot(witness).await.ok_or("it sends neither its log nor a snapshot")?;
+            self.fetch_snapshot(witness).await.ok_or("the witness sent neither its log nor a snapshot")?;
         let after = snapshot.meta.last_log_id;
-        let opened = self.0.peers.audience.sealing.unseal_state(after, Arc::new(snapshot.state));
-        snapshot.state = Arc::unwrap_or_clone(opened.map_err(|error| error.to_string())?);
+        let decrypted = self.0.peers.audience.sealing.unseal_state(after, Arc::new(snapshot.state));
+        snapshot.state = Arc::unwrap_or_clone(decrypted.map_err(|error| error.to_string())?);
         let entries = self.fetch_log(witness, after).await?;
         Ok(WitnessLog { snapshot: Some(snapshot), after, entries })
     }
 
     async fn fetch_log(&self, from: NodeId, after: Option<LogId>) -> Result<Vec<Entry>, String> {
-        let text = |error: &dyn std::fmt::Display| error.to_string();
-        let request = encode(&PeerRequest::<R>::Log { from: self.0.node, after }).map_err(|it| text(&it))?;
-        let answer = self.0.peers.transport.send(from, request, LIMIT).await.map_err(|it| text(&it))?;
-        let mut entries: Vec<Entry> = match decode(&answer).map_err(|it| text(&it))? {
+        let describe = |error: &dyn std::fmt::Display| error.to_string();
+        let request = encode(&PeerRequest::<R>::Log { from: self.0.node, after }).map_err(|error| describe(&error))?;
+        let answer = self.0.peers.transport.send(from, request, LIMIT).await.map_err(|error| describe(&error))?;
+        let mut entries: Vec<Entry> = match decode(&answer).map_err(|error| describe(&error))? {
             Answer { reply: PeerReply::<R>::Log(entries), .. } => {
-                serde_json::from_str(&entries).map_err(|it| text(&it))?
+                serde_json::from_str(&entries).map_err(|error| describe(&error))?
             }
-            Answer { reply: PeerReply::Stopped(why), .. } => return Err(why),
-            _ => return Err("the answer is to another question".to_owned()),
+            Answer { reply: PeerReply::Stopped(reason), .. } => return Err(reason),
+            _ => return Err("the response type does not match the request".to_owned()),
         };
-        self.0.peers.audience.sealing.unseal_entries(&mut entries).map_err(|it| text(&it))?;
+        self.0.peers.audience.sealing.unseal_entries(&mut entries).map_err(|error| describe(&error))?;
         Ok(entries)
     }
 
-    /// The log as it is stored here, from behind `after` on.
+    /// Returns the response to a log request: the entries that follow `after`, as they are stored on this witness.
     pub(super) fn log_after(&self, after: Option<LogId>) -> PeerReply<R> {
-        let none = |why: &str| PeerReply::Stopped(why.to_owned());
+        let refuse = |reason: &str| PeerReply::Stopped(reason.to_owned());
         if !self.0.peers.audience.is_witness {
-            return none("only a witness sends its log");
+            return refuse("only a witness can send its log");
         }
         let Ok(mut entries) = self.0.peers.logs.read(after.map_or(0, |after| after.index), u64::MAX) else {
-            return none("the log cannot be read");
+            return refuse("the witness could not read its log");
         };
         if let Some(after) = after {
             if entries.first().map(RaftEntry::log_id) != Some(after) {
-                return none("the log begins later, or differs");
+                return refuse("the log of the witness starts after the requested entry or differs from it");
             }
             entries.remove(0);
         }
-        serde_json::to_string(&entries).map_or_else(|error| none(&error.to_string()), PeerReply::Log)
+        serde_json::to_string(&entries).map_or_else(|error| refuse(&error.to_string()), PeerReply::Log)
     }
 }
 
-/// Makes the node of `store` the only voter, with everything that it or the witness has. The database is closed
-/// afterwards, and can be opened as usual.
+/// Makes the node of `store` the only voter, with its own log or that of the witness, whichever is more up to date.
+/// Closes the database, which can then be opened as usual.
 ///
 /// # Errors
-/// [`StartError`]; the database may then be forced or not, and forcing it again completes it.
+/// [`StartError`]. The change may or may not have been written; calling this function again completes it.
 pub async fn force_quorum(
     store: OpenStore,
     witness: WitnessLog,
@@ -142,16 +142,16 @@ pub async fn force_quorum(
             |entry: &Entry| Write::Entry(entry.index(), record::seal(Name::Entry(entry.index()), entry));
         writes.extend(witness.entries.iter().map(seal));
     }
-    // As if it had been elected once more, and had changed the voters.
-    let newest =
+    // Write the state that the node would have if it had won another election and then changed the voters.
+    let latest_term =
         log.vote.map_or(0, |vote| vote.leader_id.term).max(last.map_or(0, |last| last.leader_id.term));
-    let vote = Vote::new(newest + 1, node);
-    let place =
-        LogId::new(LeaderId::new(newest + 1, node).to_committed(), last.map_or(0, |last| last.index + 1));
-    let alone = Membership::new_with_defaults(vec![BTreeSet::from([node])], [node]);
-    let change = Entry::new(place, Payload::Membership(alone));
+    let vote = Vote::new(latest_term + 1, node);
+    let log_id =
+        LogId::new(LeaderId::new(latest_term + 1, node).to_committed(), last.map_or(0, |last| last.index + 1));
+    let membership = Membership::new_with_defaults(vec![BTreeSet::from([node])], [node]);
+    let change = Entry::new(log_id, Payload::Membership(membership));
     writes.push(Write::Single(Name::Vote, record::seal(Name::Vote, &vote)));
-    writes.push(Write::Entry(place.index, record::seal(Name::Entry(place.index), &change)));
+    writes.push(Write::Entry(log_id.index, record::seal(Name::Entry(log_id.index), &change)));
     let written = disk.write(writes).await;
     disk.close().await;
     written.map_err(|error| StartError::Storage(error.to_string()))

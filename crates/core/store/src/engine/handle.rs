@@ -34,99 +34,99 @@ type Raft<R> = openraft::Raft<Types<R>, MachineStore<R>>;
 type ServerMetrics<R> = WatchReceiverOf<Types<R>, RaftServerMetrics<Types<R>>>;
 type WriteError<R> = RaftError<Types<R>, ClientWriteError<Types<R>>>;
 
-/// A running engine. Clones are the same engine; it ends with [`Engine::shutdown`], or when the
-/// last clone is dropped.
+/// A handle to a running engine. Clones refer to the same engine, which stops on [`Engine::shutdown`] or when the last
+/// clone is dropped.
 pub struct Engine<R: AsyncRuntime>(pub(super) Arc<Shared<R>>);
 
 pub(super) struct Shared<R: AsyncRuntime> {
     pub(super) node: NodeId,
     pub(super) settings: EngineSettings,
     pub(super) raft: Raft<R>,
-    /// openraft's core has ended. One that panicked says nothing any more, this included.
+    /// Set when openraft's core task has exited. A core that panics does not report the exit in its metrics.
     ended: Arc<AtomicBool>,
     disk: Arc<Disk>,
     states: WatchReceiverOf<Types<R>, AppliedState>,
     pub(super) base: InstantOf<Types<R>>,
     pub(super) peers: Peers<R>,
-    /// On a witness: the snapshot that a data node made last.
+    /// On a witness, the snapshot most recently fetched from a data node. `None` on a data node.
     pub(super) fetched: Option<Newest>,
 }
 
-/// The reasons for which an engine was not started.
+/// An error that prevented the engine from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The timers contradict each other.
-    #[error("the timers contradict each other: {0}")]
+    /// The timer settings are inconsistent.
+    #[error("the Raft timer settings are inconsistent: {0}")]
     Timers(String),
-    /// The committer's thread was not started.
-    #[error("cannot start a thread: {0}")]
+    /// The committer thread could not be started.
+    #[error("could not start the database writer thread: {0}")]
     Thread(std::io::Error),
-    /// The disk failed, or the records contradict each other.
+    /// The disk failed, or the stored records are inconsistent.
     #[error("the database cannot be used: {0}")]
     Storage(String),
 }
 
-/// The reasons for which a proposal has no outcome.
+/// An error that prevented a proposal from returning an outcome.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
-    /// Nothing was written: this node does not lead. Ask `leader`.
+    /// This node is not the leader. Nothing was written; send the proposal to `leader`.
     #[error("this node is not the leader")]
     NotLeader {
-        /// Who leads, if this node knows.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// Nothing was written: this node leads, but has no quorum.
+    /// This node is the leader but has no quorum. Nothing was written.
     #[error("the leader has no quorum")]
     NoQuorum,
-    /// Nothing was written: it is too long.
-    #[error("the change is {0} bytes long; at most {MAX_PROPOSAL_BYTES} are accepted")]
+    /// The proposal exceeds the size limit. Nothing was written.
+    #[error("the change is too large ({0} bytes; the maximum is {MAX_PROPOSAL_BYTES})")]
     TooLong(usize),
-    /// It was written here, and may or may not be applied later. Propose it again with the same
-    /// request id: it is applied once.
-    #[error("it is not known whether the change was made")]
+    /// The proposal was written locally and may or may not be applied later. Retry with the same request ID, which
+    /// ensures that it is applied only once.
+    #[error("the outcome of the change is unknown; it may or may not have been committed")]
     Undecided,
-    /// The engine has stopped; as for [`Self::Undecided`], what was under way may be applied.
-    #[error("the engine of this node has stopped: {0}")]
+    /// The engine has stopped. As with [`Self::Undecided`], a proposal that was in progress may still be applied.
+    #[error("the database engine on this node has stopped ({0})")]
     Stopped(Stopped),
 }
 
-/// The reasons for which a change of voters or learners was not made.
+/// An error that prevented a change of the voters or learners.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ChangeError {
-    /// As for a proposal.
+    /// The change failed in the same way as a proposal can.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// Another change is under way, or a new leader has not committed anything yet. Ask again.
-    #[error("another change of the members is under way")]
+    /// Another change is in progress, or a new leader has not committed an entry yet. Retry later.
+    #[error("another membership change is in progress")]
     Busy,
-    /// It cannot be made at all: a voter that is no learner yet, no voters left.
+    /// The change is invalid: for example, a new voter is not a learner yet, or no voter would remain.
     #[error("{0}")]
     Impossible(String),
 }
 
-/// The reasons for which leadership was not handed over.
+/// An error that prevented a leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// This node does not lead.
+    /// This node is not the leader.
     #[error("this node is not the leader")]
     NotLeader,
-    /// The other node does not vote, or is this one.
-    #[error("node number {0} is not another voter")]
+    /// The target is not a voter, or is this node.
+    #[error("node number {0} is not a voter, or is already the leader")]
     NotAVoter(NodeId),
-    /// The other node has not answered lately, or is behind.
-    #[error("node number {0} does not answer, or is behind")]
+    /// The target has not responded recently, or its log is behind.
+    #[error("node number {0} is not responding, or its log is behind")]
     NotReady(NodeId),
     /// The engine has stopped.
-    #[error("the engine of this node has stopped")]
+    #[error("the database engine on this node has stopped")]
     Stopped,
 }
 
 impl<R: AsyncRuntime> Engine<R> {
-    /// Starts on an opened database. Returns when the state is what it was known to be before:
-    /// snapshot and log are applied as far as they were known to be committed. No peer is waited for.
+    /// Starts an engine on an opened database. Returns once the snapshot and the log have been applied up to the stored
+    /// commit pointer. Does not wait for any peer.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// [`StartError`] if the timers are inconsistent, the committer cannot be started, or the storage fails.
     pub async fn start(
         settings: EngineSettings,
         store: OpenStore,
@@ -137,10 +137,10 @@ impl<R: AsyncRuntime> Engine<R> {
         Self::start_with_leases(settings, store, executor, transport, sink, Arc::new(NoLeases)).await
     }
 
-    /// Starts an engine, as [`Self::start`] does; `hooks` is told what leases need of its messages.
+    /// Starts an engine like [`Self::start`], and calls `hooks` for the replication messages that leases depend on.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// The same as [`Self::start`].
     pub async fn start_with_leases(
         settings: EngineSettings,
         store: OpenStore,
@@ -159,8 +159,8 @@ impl<R: AsyncRuntime> Engine<R> {
         let in_file = Position { vote: log.vote, last: log.last.max(covered) };
         let acknowledged = Acknowledged::new(note, in_file);
         log.vote = vote_put_back(&disk, log.vote, &acknowledged).await?;
-        let known = snapshot.as_ref().map(|(meta, state)| AppliedState::new(state, meta.last_log_id));
-        let (readers, states) = <WatchOf<Types<R>> as Watch>::channel(known.unwrap_or_default());
+        let initial = snapshot.as_ref().map(|(meta, state)| AppliedState::new(state, meta.last_log_id));
+        let (readers, states) = <WatchOf<Types<R>> as Watch>::channel(initial.unwrap_or_default());
         let fetched = is_witness.then(Newest::default);
         let machine = MachineStore::<R>::new(node, Arc::clone(&disk), snapshot, readers, sink)
             .with_format(format)
@@ -172,7 +172,7 @@ impl<R: AsyncRuntime> Engine<R> {
             Ok(raft) => {
                 peers.quorum.runs(raft.metrics());
                 let ended = Arc::new(AtomicBool::new(false));
-                let _ends_with_the_core =
+                let _exit_watcher =
                     R::spawn(note_the_end::<R>(raft.server_metrics(), Arc::clone(&ended)));
                 let base = <InstantOf<Types<R>> as Instant>::now();
                 Ok(Self(Arc::new(Shared { node, settings, raft, ended, disk, states, base, peers, fetched })))
@@ -184,16 +184,16 @@ impl<R: AsyncRuntime> Engine<R> {
         }
     }
 
-    /// Ends what [`OpenStore::holding_elections`] began.
+    /// Enables the elections that [`OpenStore::with_elections_disabled`] disabled.
     pub fn stand_for_election(&self) {
         self.0.raft.runtime_config().elect(true);
     }
 
-    /// Forms a cluster of this node alone. Whether it was this call that did: a second one, also
-    /// after a restart, changes nothing.
+    /// Forms a single-node cluster. Returns `true` if this call formed it. Later calls, including those after a
+    /// restart, change nothing and return `false`.
     ///
     /// # Errors
-    /// [`ProposeError::Stopped`].
+    /// [`ProposeError::Stopped`] if the engine has stopped.
     pub async fn initialize(&self) -> Result<bool, ProposeError> {
         match self.0.raft.initialize(BTreeSet::from([self.0.node])).await {
             Ok(()) => Ok(true),
@@ -204,60 +204,61 @@ impl<R: AsyncRuntime> Engine<R> {
         }
     }
 
-    /// Proposes a change and waits until it is applied here, at most `within`.
+    /// Proposes a change and waits up to `timeout` for it to be applied on this node.
     ///
     /// # Errors
-    /// [`ProposeError`]. A change that the state refuses is an [`Outcome`], not an error.
-    pub async fn propose(&self, proposal: Proposal, within: Duration) -> Result<Outcome, ProposeError> {
+    /// [`ProposeError`]. A change that the state machine rejects is an [`Outcome`], not an error.
+    pub async fn propose(&self, proposal: Proposal, timeout: Duration) -> Result<Outcome, ProposeError> {
         let bytes = Versioned::encode(&proposal).len();
         if bytes > MAX_PROPOSAL_BYTES {
             return Err(ProposeError::TooLong(bytes));
         }
-        match R::timeout(within, self.0.raft.client_write(proposal)).await {
+        match R::timeout(timeout, self.0.raft.client_write(proposal)).await {
             Ok(Ok(written)) => {
-                self.wait_for_partner_disk(written.log_id.index, within / 2).await;
+                self.wait_for_partner_disk(written.log_id.index, timeout / 2).await;
                 Ok(written.data)
             }
             Ok(Err(error)) => Err(self.not_written(&error)),
-            Err(_late) => Err(ProposeError::Undecided),
+            Err(_elapsed) => Err(ProposeError::Undecided),
         }
     }
 
-    /// The state as this node has applied it.
+    /// Returns the state that this node has applied.
     #[must_use]
     pub fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.0.states.borrow_watched().state)
     }
 
     pub(super) fn state_and_term(&self) -> (Arc<ClusterState>, Option<u64>) {
-        let known = self.0.states.borrow_watched();
-        (Arc::clone(&known.state), known.term)
+        let applied = self.0.states.borrow_watched();
+        (Arc::clone(&applied.state), applied.term)
     }
 
-    /// Looks at openraft's figures. No copy is made: a leader's have an entry for each node, and are looked at many
-    /// times per heartbeat. openraft waits for `look`, which must not borrow them again.
-    pub(super) fn with_metrics<T>(&self, look: impl FnOnce(&RaftMetrics<Types<R>>) -> T) -> T {
+    /// Calls `read` with openraft's metrics, without copying them: a leader's metrics have an entry per node and are
+    /// read many times per heartbeat interval. openraft is blocked until `read` returns, and `read` must not borrow
+    /// the metrics again.
+    pub(super) fn with_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<Types<R>>) -> T) -> T {
         let metrics = self.0.raft.metrics();
         let watched = metrics.borrow_watched();
-        look(&watched)
+        read(&watched)
     }
 
     pub(super) fn metrics_receiver(&self) -> WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>> {
         self.0.raft.metrics()
     }
 
-    /// Whether openraft's core goes on. One that panicked leaves its last metrics behind as they were: they
-    /// would have it lead for ever.
+    /// Returns whether openraft's core is running. The metrics alone are not sufficient: a core that panics leaves its
+    /// last metrics unchanged, and they would show it as the leader indefinitely.
     pub(super) fn runs(&self, metrics: &RaftMetrics<Types<R>>) -> bool {
         metrics.running_state.is_ok() && !self.0.ended.load(Ordering::Relaxed)
     }
 
     pub(super) async fn trigger_heartbeat(&self) {
-        // One that has ended has nobody to tell.
+        // This fails only if the core has exited, in which case no heartbeat is needed.
         let _ = self.0.raft.trigger().heartbeat().await;
     }
 
-    /// Nanoseconds since the engine began, and one: what was before it counts as nothing.
+    /// Converts `at` to a mark: the nanoseconds since the engine started, plus 1. Any earlier instant becomes 0.
     pub(super) fn mark(&self, at: InstantOf<Types<R>>) -> u64 {
         if at < self.0.base {
             return 0;
@@ -265,34 +266,34 @@ impl<R: AsyncRuntime> Engine<R> {
         u64::try_from((at - self.0.base).as_nanos()).unwrap_or(u64::MAX).saturating_add(1)
     }
 
-    /// Follows the state from now on.
+    /// Returns a watcher for subsequent changes of the state.
     #[must_use]
     pub fn changes(&self) -> Changes<R> {
         Changes(self.0.states.clone())
     }
 
-    /// Who leads, as far as this node knows: `leader` of [`Self::standing`] without the rest.
+    /// Returns the current leader, if known. Cheaper than reading `leader` from [`Self::raft_status`].
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.with_metrics(|metrics| metrics.current_leader)
     }
 
-    /// The election term: `term` of [`Self::standing`] without the rest.
+    /// Returns the current term. Cheaper than reading `term` from [`Self::raft_status`].
     #[must_use]
     pub fn term(&self) -> u64 {
         self.with_metrics(|metrics| metrics.current_term)
     }
 
-    /// Whether this engine has stopped: `stopped` of [`Self::standing`] without the reason.
+    /// Returns whether openraft has stopped. `stopped` in [`Self::raft_status`] gives the reason.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
         self.with_metrics(|metrics| !self.runs(metrics))
     }
 
-    /// Where this node stands.
+    /// Returns the replication status of this node.
     #[must_use]
     pub fn standing(&self) -> Standing {
-        // Not while they are borrowed: `quorum` borrows them too.
+        // Clone the metrics instead of holding the borrow, because `quorum` borrows them too.
         let metrics = self.with_metrics(RaftMetrics::clone);
         let node = self.0.node;
         let panicked = self.0.ended.load(Ordering::Relaxed).then_some(&Fatal::Panicked);
@@ -332,51 +333,51 @@ impl<R: AsyncRuntime> Engine<R> {
         }
     }
 
-    /// Lets `node` follow without a vote. Returns when that is committed, at most `within`; the
-    /// node may still have to catch up ([`Standing::caught_up`]).
+    /// Adds `node` as a learner, and waits up to `timeout` for the change to be committed. The node may still have to
+    /// catch up afterwards ([`RaftStatus::is_caught_up`]).
     ///
     /// # Errors
-    /// [`ChangeError`].
-    pub async fn add_learner(&self, node: NodeId, within: Duration) -> Result<(), ChangeError> {
-        self.change(ChangeMembers::AddNodes(BTreeMap::from([(node, ())])), true, within).await
+    /// [`ChangeError`] if the change was not made or its outcome is unknown.
+    pub async fn add_learner(&self, node: NodeId, timeout: Duration) -> Result<(), ChangeError> {
+        self.change(ChangeMembers::AddNodes(BTreeMap::from([(node, ())])), true, timeout).await
     }
 
-    /// Makes these nodes the voters. Each is a learner or a voter already; a voter that is not
-    /// named stays as a learner.
+    /// Replaces the set of voters. Each new voter must already be a learner or a voter. A current voter that is not in
+    /// `voters` becomes a learner.
     ///
     /// # Errors
-    /// [`ChangeError`].
-    pub async fn change_voters(&self, voters: BTreeSet<NodeId>, within: Duration) -> Result<(), ChangeError> {
-        self.change(ChangeMembers::ReplaceAllVoters(voters), true, within).await
+    /// [`ChangeError`] if the change was not made or its outcome is unknown.
+    pub async fn change_voters(&self, voters: BTreeSet<NodeId>, timeout: Duration) -> Result<(), ChangeError> {
+        self.change(ChangeMembers::ReplaceAllVoters(voters), true, timeout).await
     }
 
-    /// Removes `node`, voter or learner; one that is neither is removed already.
+    /// Removes a voter or learner. Succeeds without a change if `node` is neither.
     ///
     /// # Errors
-    /// [`ChangeError`].
-    pub async fn remove(&self, node: NodeId, within: Duration) -> Result<(), ChangeError> {
-        let (standing, gone) = (self.standing(), BTreeSet::from([node]));
-        if standing.voters.contains(&node) {
-            self.change(ChangeMembers::RemoveVoters(gone), false, within).await
-        } else if standing.learners.contains(&node) {
-            self.change(ChangeMembers::RemoveNodes(gone), true, within).await
+    /// [`ChangeError`] if the change was not made or its outcome is unknown.
+    pub async fn remove(&self, node: NodeId, timeout: Duration) -> Result<(), ChangeError> {
+        let (status, removed) = (self.standing(), BTreeSet::from([node]));
+        if status.voters.contains(&node) {
+            self.change(ChangeMembers::RemoveVoters(removed), false, timeout).await
+        } else if status.learners.contains(&node) {
+            self.change(ChangeMembers::RemoveNodes(removed), true, timeout).await
         } else {
             Ok(())
         }
     }
 
-    /// `keep`: whether a voter that loses its vote stays as a learner.
+    /// Submits a membership change. If `keep` is set, a removed voter remains as a learner.
     async fn change(
         &self,
         change: ChangeMembers<NodeId, ()>,
         keep: bool,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<(), ChangeError> {
-        let changed = R::timeout(within, self.0.raft.change_membership(change, keep)).await;
+        let changed = R::timeout(timeout, self.0.raft.change_membership(change, keep)).await;
         let error = match changed {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(error)) => error,
-            Err(_late) => return Err(ProposeError::Undecided.into()),
+            Err(_elapsed) => return Err(ProposeError::Undecided.into()),
         };
         match error.api_error() {
             Some(ClientWriteError::ChangeMembershipError(
@@ -389,33 +390,33 @@ impl<R: AsyncRuntime> Engine<R> {
         }
     }
 
-    /// Hands leadership to another voter, which takes over within about one round trip.
+    /// Transfers leadership to another voter, which takes over within about one round trip.
     ///
-    /// Only to a voter that answers and is not behind: from the moment it asks, this leader takes
-    /// no more writes, and a node that cannot be elected would leave it so.
+    /// The target must be responding and caught up. The leader stops accepting writes as soon as the transfer starts,
+    /// so a target that cannot be elected would leave writes blocked.
     ///
     /// # Errors
-    /// [`TransferError`]; nothing was done.
+    /// [`TransferError`] if the transfer was not started.
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), TransferError> {
-        let standing = self.standing();
-        if standing.role != Role::Leader {
+        let status = self.standing();
+        if status.role != Role::Leader {
             return Err(TransferError::NotLeader);
         }
-        if to == self.0.node || !standing.voters.contains(&to) {
+        if to == self.0.node || !status.voters.contains(&to) {
             return Err(TransferError::NotAVoter(to));
         }
         let lease = self.0.settings.election_max;
-        let answers =
-            standing.peers.get(&to).and_then(|peer| peer.answered_age).is_some_and(|age| age <= lease);
-        if !answers || !standing.caught_up(to) || !standing.quorum_within(lease) || standing.changing {
+        let is_responding =
+            status.peers.get(&to).and_then(|peer| peer.answered_age).is_some_and(|age| age <= lease);
+        if !is_responding || !status.caught_up(to) || !status.quorum_within(lease) || status.changing {
             return Err(TransferError::NotReady(to));
         }
         self.0.raft.trigger().transfer_leader(to).await.map_err(|_| TransferError::Stopped)
     }
 
-    /// Stops in order, writes what is queued and closes the file: its lock is free when this returns.
+    /// Shuts down gracefully, writes the queued jobs and closes the file. The file lock is free when this returns.
     pub async fn shutdown(&self) {
-        // The core's task is joined; that it panicked is in `standing` already.
+        // This joins the core task. The result is ignored, because `raft_status` already reports a panic.
         let _ = self.0.raft.shutdown().await;
         self.0.disk.close().await;
     }
@@ -428,7 +429,7 @@ impl<R: AsyncRuntime> Engine<R> {
                 ..
             })) => ProposeError::NoQuorum,
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-                // A leader that is handing over names its successor, which may not lead yet.
+                // During a leadership transfer, the leader names its successor, which may not be elected yet.
                 ProposeError::NotLeader { leader: forward.leader_id.filter(|leader| *leader != self.0.node) }
             }
             RaftError::APIError(_) => ProposeError::Undecided,
@@ -436,7 +437,7 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     fn stopped(&self, fatal: &Fatal<Types<R>>) -> Stopped {
-        // The disk knows the kind of error, openraft only its text.
+        // Prefer the disk's error, which preserves the I/O error kind. openraft keeps only the message.
         match (self.0.disk.failure(), fatal) {
             (Some(failure), _) => Stopped::Storage(failure),
             (None, Fatal::Stopped) => Stopped::Shutdown,
@@ -448,34 +449,34 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 }
 
-/// The newest vote that this node has given; written again where its file has forgotten it.
+/// Returns the latest vote that this node has acknowledged, and writes it to the file again if the file has lost it.
 async fn vote_put_back(
     disk: &Disk,
     in_file: Option<Vote>,
     acknowledged: &Acknowledged,
 ) -> Result<Option<Vote>, StartError> {
-    let given = acknowledged.position().vote;
-    if let Some(vote) = given.filter(|_| given != in_file) {
+    let latest = acknowledged.position().vote;
+    if let Some(vote) = latest.filter(|_| latest != in_file) {
         let record = record::seal(Name::Vote, &vote);
         if let Err(error) = disk.write(vec![Write::Single(Name::Vote, record)]).await {
             disk.close().await;
             return Err(StartError::Storage(error.to_string()));
         }
     }
-    Ok(given)
+    Ok(latest)
 }
 
-/// Waits until the sender is gone.
+/// Sets `ended` when openraft's core drops the metrics sender, which it does on exit and on a panic.
 async fn note_the_end<R: AsyncRuntime>(mut metrics: ServerMetrics<R>, ended: Arc<AtomicBool>) {
     while metrics.changed().await.is_ok() {}
     ended.store(true, Ordering::Relaxed);
 }
 
-/// Follows the state. Only the newest is seen; what came in between is skipped.
+/// Watches the applied state. Only the latest state is delivered; intermediate states are skipped.
 pub struct Changes<R: AsyncRuntime>(WatchReceiverOf<Types<R>, AppliedState>);
 
 impl<R: AsyncRuntime> Changes<R> {
-    /// Waits for a state that was not seen here yet; `None` once the engine has ended.
+    /// Waits for a state that this watcher has not returned yet. Returns `None` once the engine has stopped.
     pub async fn next(&mut self) -> Option<Arc<ClusterState>> {
         self.0.changed().await.ok()?;
         Some(Arc::clone(&self.0.borrow_watched().state))

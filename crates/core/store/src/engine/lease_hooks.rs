@@ -1,12 +1,12 @@
-//! Hooks for leases in the replication messages between nodes; leases have no messages of their own here.
+//! Hooks that attach lease processing to the replication messages. The engine sends no separate lease messages.
 //!
-//! A leader's messages to its followers, and their answers, are what a quorum is made of. So every node notes
-//! a leader's message *before* the engine sees it, refuses those of leaders that it knows to be replaced, and
-//! says with each answer how long ago it had last answered an older leader. The rules are crate `lease`'s;
-//! here they are only put where they belong.
+//! A leader's quorum consists of its followers' responses to its messages. Therefore, every node records a leader's
+//! message *before* openraft processes it, rejects messages from leaders that it knows to be replaced, and reports in
+//! each response how long ago it last responded to a leader of an older term. The crate `lease` implements these rules;
+//! this module only defines where they are called.
 //!
-//! Granting a vote needs no note: a vote that is granted is on the disk first, and from then on the engine
-//! itself answers no leader of an older term.
+//! Granting a vote needs no hook: a granted vote is made durable first, and from then on openraft itself rejects
+//! leaders of older terms.
 
 use super::handle::Engine;
 use model::NodeId;
@@ -20,22 +20,22 @@ use std::time::Duration;
 use super::types::{LogId, Types};
 use model::stored::ClusterState;
 
-/// The callbacks of leases.
+/// The callbacks through which the lease protocol observes and filters replication messages.
 pub trait LeaseHooks: Send + Sync + 'static {
-    /// A message of the leader of `term` has arrived that its quorum may come from. Called before the engine
-    /// sees it. False: that leader has been replaced, and must not be answered.
+    /// Records the arrival of a message from the leader of `term` whose response can count toward its quorum. Called
+    /// before openraft processes the message. Returns `false` if that leader has been replaced and must be rejected.
     fn hears(&self, term: u64) -> bool;
 
-    /// How long ago this node last answered a leader of a term before `term`. Called when it is about to
-    /// answer the leader of `term`, whose message the engine has accepted.
+    /// Returns the time since this node last responded to a leader of a term before `term`. Called just before the
+    /// response to the leader of `term` is sent, after openraft has accepted the message.
     fn answered_older(&self, term: u64) -> Option<Duration>;
 
-    /// While this node leads `term`: `voter` says, `age` before it answered, that it had last answered an
-    /// older leader then.
+    /// Records, on the leader of `term`, that `voter` last responded to an older leader `age` before it sent its
+    /// current response.
     fn evidence(&self, term: u64, voter: NodeId, age: Duration);
 }
 
-/// Nobody is told, and every leader is answered: for an engine without leases.
+/// Hooks for an engine without leases: they record nothing and accept every leader.
 #[derive(Debug, Clone, Copy)]
 pub struct NoLeases;
 
@@ -51,27 +51,28 @@ impl LeaseHooks for NoLeases {
     fn evidence(&self, _: u64, _: NodeId, _: Duration) {}
 }
 
-/// A term that this node leads.
+/// A term in which this node is the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeadingTerm {
-    /// The term.
+    /// The Raft term.
     pub term: u64,
-    /// Who votes: one set, or two while a change of them is under way.
+    /// The voters: one set, or two during joint consensus.
     pub electorates: Vec<BTreeSet<NodeId>>,
 }
 
-/// Waits for changes of what a quorum has acknowledged.
+/// Watches for progress of the quorum acknowledgement, and for changes of the role, term or membership.
 pub struct QuorumMoves<R: AsyncRuntime> {
     metrics: WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>,
     seen: Option<Acknowledged<R>>,
 }
 
-/// What leases depend on: the state, the term, the entry that names the voters, and the round that a majority has answered.
+/// The metrics that leases depend on: the role, the term, the log ID of the membership, and the send time of the latest
+/// round that a majority has acknowledged.
 type Acknowledged<R> = (ServerState, u64, Option<LogId>, Option<InstantOf<Types<R>>>);
 
 impl<R: AsyncRuntime> QuorumMoves<R> {
-    /// Waits until something may have changed; `None` once the engine has ended. The answer of each follower changes the
-    /// metrics: in a large cluster most of these changes are passed over here.
+    /// Waits until a metric that leases depend on may have changed. Returns `None` once the engine has stopped. Every
+    /// response from a follower updates the metrics, so in a large cluster most updates are filtered out here.
     pub async fn next(&mut self) -> Option<()> {
         loop {
             self.metrics.changed().await.ok()?;
@@ -88,7 +89,7 @@ impl<R: AsyncRuntime> QuorumMoves<R> {
 }
 
 impl<R: AsyncRuntime> Engine<R> {
-    /// The term that this node has been elected for, as far as it knows.
+    /// Returns the term and its voters if this node considers itself the leader.
     #[must_use]
     pub fn leading(&self) -> Option<LeadingTerm> {
         self.with_metrics(|metrics| {
@@ -101,16 +102,16 @@ impl<R: AsyncRuntime> Engine<R> {
         })
     }
 
-    /// A reading of the clock that dates rounds, for comparison with [`Self::quorum_mark`]: nanoseconds.
+    /// Reads the clock that timestamps replication rounds, in nanoseconds, for comparison with [`Self::quorum_mark`].
     #[must_use]
     pub fn mark_now(&self) -> u64 {
         self.mark(<InstantOf<Types<R>> as Instant>::now())
     }
 
-    /// Only while this node leads that term: a round that it sent at this reading has been answered by a
-    /// majority, so requests that had arrived before this reading are covered. Of what was sent later it says
-    /// nothing. openraft dates an acknowledgement by the moment at which the acknowledged message was sent,
-    /// not by that of its arrival.
+    /// Returns the send time of the latest round that a majority has acknowledged, or `None` unless this node is the
+    /// leader of `term`. The quorum covers requests that arrived before this mark, and implies nothing about later
+    /// ones. openraft timestamps an acknowledgement with the time at which the acknowledged message was sent, not with
+    /// the time at which the acknowledgement arrived.
     #[must_use]
     pub fn quorum_mark(&self, term: u64) -> Option<u64> {
         self.with_metrics(|metrics| {
@@ -119,7 +120,7 @@ impl<R: AsyncRuntime> Engine<R> {
                 return None;
             }
             let mut voters = metrics.membership_config.voter_ids();
-            // Alone it needs nobody's answer.
+            // A sole voter is a quorum by itself.
             if voters.next() == Some(metrics.id) && voters.next().is_none() {
                 return Some(self.mark_now());
             }
@@ -128,19 +129,19 @@ impl<R: AsyncRuntime> Engine<R> {
         })
     }
 
-    /// Follows what a quorum has acknowledged.
+    /// Returns a watcher for quorum acknowledgements.
     #[must_use]
     pub fn quorum_moves(&self) -> QuorumMoves<R> {
         QuorumMoves { metrics: self.metrics_receiver(), seen: None }
     }
 
-    /// The state as this node has applied it, and the term of the latest entry in it: of one moment.
+    /// Returns the applied state and the term of its last entry, read atomically.
     #[must_use]
     pub fn applied(&self) -> (Arc<ClusterState>, Option<u64>) {
         self.state_and_term()
     }
 
-    /// The others learn at once what is committed, and answer: not with the next heartbeat.
+    /// Sends a heartbeat now, so that followers learn the commit index and respond before the next regular heartbeat.
     pub async fn beat_now(&self) {
         self.trigger_heartbeat().await;
     }

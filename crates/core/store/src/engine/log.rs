@@ -1,8 +1,8 @@
-//! The log and the vote, as openraft wants them.
+//! openraft's log storage: the log and the vote.
 //!
-//! `append` returns as soon as the entries can be *read*: they wait in memory, in the overlay,
-//! until the committer has them on the disk; only then is openraft told that they are safe. So
-//! replication to the peers and the fsync here run side by side.
+//! `append` returns as soon as the entries are *readable*. They stay in an in-memory overlay until the committer has
+//! made them durable, and only then is openraft notified that they are flushed. Replication to the peers therefore
+//! runs in parallel with the local fsync.
 
 use super::acknowledged::Acknowledged;
 use super::disk::{Disk, Write};
@@ -22,9 +22,9 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a commit pointer may wait for a batch to ride with. Long enough that steady writers
-/// pay nothing for it, short enough that a `kill -9` after a quiet moment loses none of what this
-/// node already showed: until a leader is elected it would show an older revision.
+/// How long the write of a commit pointer is deferred, so that it can join another batch. This is long enough to add
+/// no fsync under a steady write load. It is also short enough that a `kill -9` after a brief idle period does not lose
+/// the pointer; otherwise the restarted node would show an older revision than before until a leader is elected.
 const COMMITTED_LINGER: Duration = Duration::from_millis(100);
 
 /// The log of one node. Clones read and write the same log.
@@ -36,18 +36,18 @@ pub(crate) struct LogStore {
     sealing: Sealing,
 }
 
-/// The part of the log that is known without reading the file.
+/// The in-memory state of the log.
 #[derive(Default)]
 pub(crate) struct Log {
-    /// Entries whose fsync has not returned.
+    /// Entries whose fsync has not completed yet.
     pub(crate) overlay: BTreeMap<u64, Entry>,
     pub(crate) last: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
-    /// How often the log was cut: what was on its way to the disk before that is not in it any more.
+    /// The number of truncations. A write that was queued before a truncation may contain entries that were removed.
     pub(crate) truncations: u64,
-    /// Whether a leader was found to have other entries in the place of committed ones.
+    /// Whether a leader was found to have a different entry at an index that is committed on this node.
     pub(crate) diverged: bool,
 }
 
@@ -56,7 +56,7 @@ impl LogStore {
         Self { disk, log: Arc::new(Mutex::new(log)), acknowledged: Arc::new(acknowledged), sealing }
     }
 
-    /// The entries that this node has acknowledged and lacks.
+    /// Returns the entries that this node has acknowledged but no longer has, if any.
     pub(crate) fn lost(&self) -> Option<Lost> {
         let log = self.log();
         let acknowledged = self.acknowledged.position().last?;
@@ -64,14 +64,15 @@ impl LogStore {
         (Some(acknowledged) > present).then_some(Lost { acknowledged: acknowledged.index })
     }
 
-    /// Whether this log and that of a leader have had different entries committed. A majority has then lost what it
-    /// had acknowledged, and openraft, which takes committed entries for the same everywhere, would go on with two states.
-    pub(crate) fn diverges(&self, leader: &Vote, mut known: impl Iterator<Item = LogId>) -> bool {
+    /// Compares the log IDs from a leader with the last committed entry of this log, and returns whether the two logs
+    /// have ever been found to differ there. Divergence means that a majority has lost acknowledged entries. openraft
+    /// assumes that committed entries are identical on all nodes, and would continue with two different states.
+    pub(crate) fn diverges(&self, leader: &Vote, mut leader_log_ids: impl Iterator<Item = LogId>) -> bool {
         let mut log = self.log();
-        // A leader that was replaced may well have other entries, and is refused for that.
-        let leads = log.vote.is_none_or(|own| own.leader_id.term <= leader.leader_id.term);
-        if let Some(committed) = log.committed.max(log.purged).filter(|_| leads) {
-            log.diverged |= known.any(|id| id.index == committed.index && id != committed);
+        // A replaced leader can legitimately have different entries. It is rejected because of its older term.
+        let is_current_leader = log.vote.is_none_or(|own| own.leader_id.term <= leader.leader_id.term);
+        if let Some(committed) = log.committed.max(log.purged).filter(|_| is_current_leader) {
+            log.diverged |= leader_log_ids.any(|id| id.index == committed.index && id != committed);
         }
         log.diverged
     }
@@ -80,37 +81,37 @@ impl LogStore {
         self.log().diverged
     }
 
-    /// Whether a candidate whose log ends there lacks entries that this node has acknowledged and lost. Of entries
-    /// that are here, openraft judges by itself.
+    /// Returns whether a candidate whose log ends at `candidates_last` lacks entries that this node has acknowledged
+    /// and lost. openraft performs the equivalent check for the entries that are still in the log.
     pub(crate) fn are_lost_to(&self, candidates_last: Option<LogId>) -> bool {
         self.lost().is_some() && candidates_last < self.acknowledged.position().last
     }
 
-    /// The last entry, also if it was purged.
+    /// Returns the ID of the last entry, even if that entry has been purged.
     pub(crate) fn last(&self) -> Option<LogId> {
         let log = self.log();
         log.last.max(log.purged)
     }
 
-    /// The vote as it is on the disk.
+    /// Returns the durable vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.log().vote
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
-        // Nothing panics while it holds this lock.
+        // No code panics while holding this lock.
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Entries of a range, from the file and the overlay.
+    /// Reads the entries in `first..end` from the file and the overlay.
     ///
-    /// The overlay is asked first: an entry that leaves it in between is in the file by then.
+    /// The overlay is read first: an entry that leaves the overlay between the two reads is in the file by then.
     pub(crate) fn read(&self, first: u64, end: u64) -> io::Result<Vec<Entry>> {
         if first >= end {
             return Ok(Vec::new());
         }
-        let waiting: Vec<Entry> = self.log().overlay.range(first..end).map(|(_, e)| e.clone()).collect();
-        let end_on_disk = waiting.first().map_or(end, Entry::index);
+        let pending: Vec<Entry> = self.log().overlay.range(first..end).map(|(_, e)| e.clone()).collect();
+        let end_on_disk = pending.first().map_or(end, Entry::index);
         let mut entries = Vec::new();
         if first < end_on_disk {
             for (index, bytes) in self.disk.entries(first..end_on_disk)? {
@@ -119,7 +120,7 @@ impl LogStore {
                 entries.push(entry);
             }
         }
-        entries.extend(waiting);
+        entries.extend(pending);
         Ok(entries)
     }
 }
@@ -170,9 +171,9 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         let Some(committed) = committed else { return Ok(()) };
         self.log().committed = Some(committed);
         if self.disk.note_committed(record::seal(Name::Committed, &committed)) {
-            // Weak: the file is not kept open for it.
+            // A weak reference, so that the timer does not keep the file open.
             let disk = Arc::downgrade(&self.disk);
-            let _ends_by_itself = R::spawn(async move {
+            let _flush_timer = R::spawn(async move {
                 R::sleep(COMMITTED_LINGER).await;
                 if let Some(disk) = disk.upgrade() {
                     disk.flush_committed();
@@ -208,8 +209,8 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         let (log, acknowledged) = (Arc::clone(&self.log), Arc::clone(&self.acknowledged));
         let done = move |outcome: Result<(), Failure>| {
             let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
-            // The same entries still: openraft appends at a truncated index only after the
-            // truncation was awaited, and that is queued behind this.
+            // These indexes cannot have been reused: openraft appends at a truncated index only after the truncation
+            // has completed, and the truncation is queued after this job.
             for index in indexes {
                 log.overlay.remove(&index);
             }
@@ -235,8 +236,8 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
         Ok(self.disk.write(vec![Write::TruncateFrom(first)]).await?)
     }
 
-    /// Ordered like every write, but not waited for: the entries are in a snapshot on the disk, so
-    /// it makes no difference when they go, and openraft answers nobody while it waits.
+    /// Queues the purge in order with all other writes, but does not wait for it. A durable snapshot covers the
+    /// entries, so the time of their removal does not matter, and openraft would respond to no request while waiting.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         {
             let mut log = self.log();
@@ -246,7 +247,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStore {
             self.acknowledged.appended(upto);
         }
         let purged = Write::Single(Name::Purged, record::seal(Name::Purged, &upto));
-        // If it fails, so does everything after it.
+        // The result can be ignored: if this write fails, all later writes fail too.
         self.disk.submit(vec![Write::PurgeTo(upto.index), purged], Box::new(|_| ()));
         Ok(())
     }

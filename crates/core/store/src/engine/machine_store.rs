@@ -1,8 +1,8 @@
-//! The state machine, as openraft wants it.
+//! openraft's state machine interface, implemented on top of [`crate::machine`].
 //!
-//! The state lives in memory and is shared as an `Arc`; what is on the disk is the log and, now
-//! and then, a snapshot. After a restart the state is the snapshot plus the log up to the stored
-//! commit pointer; the entries behind that are applied once a leader says that they are committed.
+//! The state is kept in memory and shared as an `Arc`. The disk holds only the log and a periodic snapshot. After a
+//! restart, the state is rebuilt from the snapshot and the log up to the stored commit pointer. Later entries are
+//! applied once a leader reports them as committed.
 
 use super::BoxFuture;
 use super::disk::{Disk, Write};
@@ -23,24 +23,24 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Is told of every accepted change, on every node, in order.
+/// Receives the events of every accepted change, in order, on every node.
 ///
-/// Changes that were applied before a restart may be told of again, with the same revision, and
-/// changes that reached this node inside a snapshot are not told of at all.
+/// The events of changes that were applied before a restart can be delivered again, with the same revision. No events
+/// are delivered for changes that reached this node as part of a snapshot.
 pub trait NoticeSink: Send + Sync + 'static {
-    /// The change to `revision`, proposed at `at`. Must not block; called before the change is
-    /// acknowledged.
+    /// Delivers the events of the change that produced `revision` and was proposed at `at`. Called before the change is
+    /// acknowledged. Must not block.
     fn deliver(&self, revision: Revision, at: Timestamp, notices: Vec<Draft>);
 
-    /// Ready when everything delivered so far would survive a crash. Awaited before a snapshot
-    /// replaces the log, out of which it could have been delivered again.
+    /// Completes when all events delivered so far are durable. Awaited before a snapshot replaces the log entries from
+    /// which the events could otherwise be delivered again.
     fn settled(&self) -> BoxFuture<()>;
 }
 
-/// The newest snapshot on the disk, in memory too: it is small, and peers ask for it.
+/// An in-memory copy of the latest snapshot. A snapshot is small, and peers request it.
 pub(crate) type Newest = Arc<Mutex<Option<(SnapshotMeta, SnapshotData)>>>;
 
-/// A state, and the term of the latest entry in it.
+/// An applied state and the term of its last entry.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AppliedState {
     pub(crate) state: SnapshotData,
@@ -61,18 +61,19 @@ pub(crate) struct MachineStore<R: AsyncRuntime> {
     state: SnapshotData,
     applied: Option<LogId>,
     membership: StoredMembership,
-    /// Locked only because not every runtime's sender may be shared, and openraft asks for it.
+    /// The mutex exists only because openraft requires `Sync`, which not every runtime's sender implements.
     readers: Mutex<WatchSenderOf<Types<R>, AppliedState>>,
     sink: Arc<dyn NoticeSink>,
     disk: Arc<Disk>,
     newest: Newest,
     sealing: Sealing,
-    /// On a witness, which applies nothing and so makes no snapshots: the one that a data node made last.
+    /// On a witness, the snapshot most recently fetched from a data node. A witness applies no commands, so it cannot
+    /// build a snapshot itself.
     fetched: Option<Newest>,
 }
 
 impl<R: AsyncRuntime> MachineStore<R> {
-    /// A machine in the state of `snapshot`. Every newer state is sent to `readers`.
+    /// Creates a state machine from `snapshot`. Every later state is published to `readers`.
     pub(crate) fn new(
         node: NodeId,
         disk: Arc<Disk>,
@@ -101,13 +102,13 @@ impl<R: AsyncRuntime> MachineStore<R> {
         Self { format, ..self }
     }
 
-    /// Shares the key of what is sealed. `fetched` is a witness's.
+    /// Sets the shared sealing key. `fetched` is `Some` only on a witness.
     pub(crate) fn sealed_with(self, sealing: Sealing, fetched: Option<Newest>) -> Self {
         Self { sealing, fetched, ..self }
     }
 
-    /// Once a newer version is in force, software that does not speak it must refuse the file by name: it would drop
-    /// what it does not know, or take it for damage.
+    /// Raises the file's format marker to the active protocol version. Software that does not support that version must
+    /// reject the file as too new, because it would otherwise drop unknown fields or report them as corruption.
     async fn mark_format(&mut self) -> io::Result<()> {
         let format = self.state.version();
         if format <= self.format {
@@ -120,7 +121,7 @@ impl<R: AsyncRuntime> MachineStore<R> {
 
     fn publish(&self) {
         let readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
-        // Without a reader there is nobody to tell.
+        // This fails only if there are no receivers.
         let _ = readers.send(AppliedState::new(&self.state, self.applied));
     }
 }
@@ -137,7 +138,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
     where
         S: Stream<Item = io::Result<EntryResponder<Types<R>>>> + Unpin + OptionalSend,
     {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
             self.applied = Some(entry.log_id);
             let outcome = match entry.payload {
@@ -151,22 +152,22 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
                     let state = Arc::make_mut(&mut self.state);
                     let (outcome, notices) = machine::apply(state, &proposal);
                     if !notices.is_empty() {
-                        let told = |draft: Draft| draft.at_revision(state.revision);
+                        let with_revision = |draft: Draft| draft.at_revision(state.revision);
                         self.sink.deliver(
                             state.revision,
                             proposal.at,
-                            notices.into_iter().map(told).collect(),
+                            notices.into_iter().map(with_revision).collect(),
                         );
                     }
                     outcome
                 }
             };
-            answers.extend(responder.map(|responder| (responder, outcome)));
+            responses.extend(responder.map(|responder| (responder, outcome)));
         }
         self.mark_format().await?;
-        // Published first: whoever is answered reads his own write.
+        // Publish before responding, so that a client can read its own write.
         self.publish();
-        for (responder, outcome) in answers {
+        for (responder, outcome) in responses {
             responder.send(outcome);
         }
         Ok(())
@@ -208,7 +209,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for MachineStore<R> {
     }
 }
 
-/// A view of the state as of one entry, to be written while the machine goes on.
+/// The state as of one log entry. It is written as a snapshot while the state machine continues to apply entries.
 pub(crate) struct SnapshotBuilder {
     meta: SnapshotMeta,
     state: SnapshotData,
@@ -227,13 +228,13 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
     }
 }
 
-/// Writes a snapshot, unless a newer one is there: a snapshot that was being built while one from
-/// the leader was installed must not bring back a state whose log is gone.
+/// Writes a snapshot unless an equal or newer one exists. If a snapshot from the leader is installed while a local one
+/// is being built, the local one must not restore a state whose subsequent log entries have been purged.
 async fn store(disk: &Disk, newest: &Newest, meta: &SnapshotMeta, state: &SnapshotData) -> io::Result<()> {
     let written = {
-        // Compared and queued under one lock, so that the queue holds them in their order.
+        // Compare and queue under one lock, so that snapshots are queued in log order.
         let mut newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if newest.as_ref().is_some_and(|(there, _)| there.last_log_id >= meta.last_log_id) {
+        if newest.as_ref().is_some_and(|(existing, _)| existing.last_log_id >= meta.last_log_id) {
             return Ok(());
         }
         *newest = Some((meta.clone(), Arc::clone(state)));

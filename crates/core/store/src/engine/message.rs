@@ -1,7 +1,7 @@
 //! Replication messages between nodes, and their encoding.
 //!
-//! Versioned JSON like everything that crosses versions. The transport carries the bytes and knows
-//! nothing of them; here is the one place that reads and writes them.
+//! Messages are versioned JSON, like all data that crosses software versions. The transport treats them as opaque
+//! bytes; only this module encodes and decodes them.
 
 use super::types::{LogId, SnapshotData, SnapshotMeta, Types, Vote};
 use model::NodeId;
@@ -15,73 +15,73 @@ use openraft::raft::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The longest message, in bytes. A snapshot is the whole database in one message, a few megabytes
-/// in a large cluster; the rest of the room is for declarations nobody has written yet. A longer
-/// one is refused before it is read.
+/// The maximum size of a message, in bytes. A snapshot sends the whole database in one message, which is a few
+/// megabytes in a large cluster; the rest is headroom for larger cluster configurations. A larger message is rejected
+/// before it is parsed.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
-/// The longest proposal, in bytes of JSON: a declaration of some ten thousand resources. It bounds
-/// what one entry costs every node's disk and network.
+/// The maximum size of a proposal, in bytes of JSON. This fits a cluster configuration of roughly ten thousand
+/// resources, and bounds the disk and network cost of one entry on every node.
 pub const MAX_PROPOSAL_BYTES: usize = 8 << 20;
 
-/// No log gets this long, and no term this high, at a million a second for a hundred thousand
-/// years. Above, what comes after the last one may not be a number.
+/// The highest accepted log index and term. At one million increments per second, it is not reached in 100,000 years.
+/// The limit ensures that incrementing a received value cannot overflow.
 const COUNT_MAX: u64 = 1 << 62;
 
-/// Whether somebody with this vote can know of these entries: those of later terms are not written yet.
+/// Returns whether a sender with `vote` can know these log IDs: none is from a later term, and all values are in range.
 fn is_known_in<const N: usize>(vote: &Vote, ids: [Option<LogId>; N]) -> bool {
     let term = vote.leader_id.term;
-    let known = |id: &LogId| id.leader_id.term <= term && id.index <= COUNT_MAX;
-    term <= COUNT_MAX && ids.iter().flatten().all(known)
+    let is_plausible = |id: &LogId| id.leader_id.term <= term && id.index <= COUNT_MAX;
+    term <= COUNT_MAX && ids.iter().flatten().all(is_plausible)
 }
 
 /// A request to a peer.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", bound = "")]
 pub(crate) enum PeerRequest<R: AsyncRuntime> {
-    /// Entries, or none: a leader's heartbeat.
+    /// An `AppendEntries` request. Without entries, it is a heartbeat.
     Append {
-        /// How long ago the leader had a quorum, in milliseconds; see `quorum.rs`.
+        /// The age of the leader's latest quorum, in milliseconds; see `quorum.rs`.
         #[serde(default)]
         quorum_age_ms: Option<u64>,
-        /// What openraft says.
+        /// openraft's request.
         request: AppendEntriesRequest<Types<R>>,
     },
-    /// A candidate asks for a vote.
+    /// A candidate's vote request.
     Vote(VoteRequest<Types<R>>),
-    /// Would you vote for me? Changes nothing.
+    /// A pre-vote request: asks whether the vote would be granted, without changing any state.
     PreVote(VoteRequest<Types<R>>),
-    /// The leader asks this node, or tells of another, to take over.
+    /// A leadership transfer to this node, or the announcement of a transfer to another node.
     Transfer(TransferLeaderRequest<Types<R>>),
-    /// The whole state, for a node that is too far behind for the log.
+    /// The complete state, for a node that is too far behind to catch up from the log.
     Snapshot {
         /// The leader's vote.
         vote: Vote,
-        /// Which entries are in it.
+        /// The last entry and the membership that the snapshot covers.
         meta: SnapshotMeta,
-        /// The state.
+        /// The cluster state.
         state: SnapshotData,
     },
-    /// A node that is to be forced asks a witness for its log.
+    /// A request for a witness's log, from a node on which quorum is being forced.
     Log {
-        /// The node.
+        /// The requesting node.
         from: NodeId,
-        /// The last entry that is committed there.
+        /// The last entry that is committed on the requesting node.
         after: Option<LogId>,
     },
-    /// A witness asks for the newest snapshot, so that it can cut its log.
+    /// A witness's request for the latest snapshot, which lets the witness compact its log.
     State {
-        /// The witness.
+        /// The requesting witness.
         from: NodeId,
     },
 }
 
 impl<R: AsyncRuntime> PeerRequest<R> {
-    /// Whether it could come from a leader or a candidate that is one. openraft takes that for granted
-    /// and stops at a contradiction; one member must not be able to stop the engines of the others.
+    /// Returns whether a correct leader or candidate could have sent this request. openraft assumes so and stops on an
+    /// inconsistent request, but one member must not be able to stop the engines of the others.
     ///
-    /// Not only liars contradict themselves: a leader that was deposed may find, when it gets round to
-    /// sending a snapshot, that it holds a newer leader's; in its own name that means nothing.
+    /// A correct node can also build an inconsistent request: by the time a deposed leader sends a snapshot, it may
+    /// hold the snapshot of a newer leader, which is not valid under its own vote.
     pub(crate) fn is_consistent(&self) -> bool {
         match self {
             Self::Append { request, .. } => {
@@ -103,7 +103,7 @@ impl<R: AsyncRuntime> PeerRequest<R> {
         }
     }
 
-    /// The term of the leader whose message it is; nothing for a candidate's.
+    /// Returns the sender's term for an append or snapshot request, and `None` for all other requests.
     pub(crate) fn term_of_leader(&self) -> Option<u64> {
         match self {
             Self::Append { request, .. } => Some(request.vote.leader_id.term),
@@ -114,7 +114,7 @@ impl<R: AsyncRuntime> PeerRequest<R> {
         }
     }
 
-    /// Who says so: every request carries its sender in its vote.
+    /// Returns the sender that the request names, either in its vote or explicitly.
     pub(crate) fn sender(&self) -> NodeId {
         let vote = match self {
             Self::Append { request, .. } => &request.vote,
@@ -127,71 +127,71 @@ impl<R: AsyncRuntime> PeerRequest<R> {
     }
 }
 
-/// A peer's answer.
+/// A peer's response.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", bound = "")]
 pub(crate) enum PeerReply<R: AsyncRuntime> {
-    /// To entries.
+    /// The response to an append request.
     Append(AppendEntriesResponse<Types<R>>),
-    /// To both kinds of request for a vote.
+    /// The response to a vote or pre-vote request.
     Vote(VoteResponse<Types<R>>),
-    /// To a transfer.
+    /// The response to a leadership transfer.
     Transfer(TransferLeaderResponse<Types<R>>),
-    /// To a snapshot.
+    /// The response to a snapshot.
     Snapshot(SnapshotResponse<Types<R>>),
-    /// To a node that is to be forced: the entries, in JSON.
+    /// The response to a log request: the entries, as JSON.
     Log(String),
-    /// To a witness that asks for one: a [`super::verify::StoredSnapshot`], in JSON.
+    /// The response to a witness's snapshot request: a [`super::verify::StoredSnapshot`], as JSON.
     State(String),
-    /// It has nothing to say: its engine has stopped, or the message is one that must not be answered.
+    /// The request was not served, for the given reason: the peer's engine has stopped, or the peer must reject it.
     Stopped(String),
 }
 
 impl<R: AsyncRuntime> PeerReply<R> {
-    /// Whether the quorum of the leader of `term`, who asked, may count on it.
+    /// Returns whether this response counts toward the quorum of the requesting leader of `term`.
     pub(crate) fn accepts_leader(&self, term: u64) -> bool {
         match self {
             Self::Append(reply) => !matches!(reply, AppendEntriesResponse::HigherVote(_)),
-            // A refusal says whom this node follows instead.
+            // A rejection contains the newer vote that the responder holds.
             Self::Snapshot(reply) => reply.vote.leader_id.term <= term,
             Self::Vote(_) | Self::Transfer(_) | Self::State(_) | Self::Log(_) | Self::Stopped(_) => false,
         }
     }
 }
 
-/// An answer, with what leases need of it.
+/// A response with lease evidence.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
 pub(crate) struct Answer<R: AsyncRuntime> {
-    /// What openraft says.
+    /// openraft's response.
     #[serde(flatten)]
     pub(crate) reply: PeerReply<R>,
-    /// How long ago this node last answered an older leader, in nanoseconds; see `lease_hooks.rs`.
+    /// The time since the responder last responded to an older leader, in nanoseconds; see `lease_hooks.rs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) evidence_ns: Option<u64>,
 }
 
-/// The reasons for which a peer's message was not acted upon.
+/// An error that caused a peer's message to be rejected without being processed.
 #[derive(Debug, thiserror::Error)]
 pub enum RefusedMessage {
-    /// Too long to be read.
-    #[error("the message is {0} bytes long; at most {MAX_MESSAGE_BYTES} are accepted")]
+    /// The message exceeds the size limit.
+    #[error("the message is too large ({0} bytes; the maximum is {MAX_MESSAGE_BYTES})")]
     TooLong(usize),
-    /// Not a message, or of a newer version.
+    /// The message is malformed, or has a newer version.
     #[error("the message is {0}")]
     Unreadable(#[from] UnreadableDocument),
-    /// What no leader and no candidate says.
-    #[error("node number {0} sent a message that contradicts itself")]
+    /// No correct leader or candidate could have sent the message.
+    #[error("node number {0} sent an inconsistent Raft message")]
     Contradictory(NodeId),
-    /// What is sealed in it cannot be read.
+    /// The encrypted contents of the message cannot be decrypted.
     #[error(transparent)]
     Sealed(#[from] super::sealing::SealingError),
-    /// A peer speaks for another.
-    #[error("node number {from} sent a message in the name of node number {claimed}")]
+    /// The message names a sender other than the authenticated peer.
+    #[error("node number {from} sent a message that claims to be from node number {claimed}")]
     NotItsOwn {
-        /// Who sent it, by its certificate.
+        /// The actual sender, identified by its certificate.
         from: NodeId,
-        /// Whose it claims to be.
+        /// The sender that the message names.
         claimed: NodeId,
     },
 }

@@ -1,4 +1,4 @@
-//! openraft's way to its peers: over the injected transport.
+//! openraft's network layer, implemented on top of the injected transport.
 
 use super::BoxFuture;
 use super::acknowledged::LACKS_ENTRIES;
@@ -24,49 +24,49 @@ use openraft::raft::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Carries bytes to another node's [`super::Engine::handle`] and its answer back.
+/// Delivers a message to another node's [`super::Engine::handle`] and returns the response.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends `message` to `to`; the answer arrives within `within`, or not at all. A connection is
-    /// kept open between calls: a heartbeat has no time for a TLS handshake.
+    /// Sends `message` to `to`, and fails unless the response arrives within `timeout`. Implementations keep the
+    /// connection open between calls, because a heartbeat's timeout leaves no time for a TLS handshake.
     fn send(
         &self,
         to: NodeId,
         message: Vec<u8>,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<Result<Vec<u8>, TransportError>>;
 }
 
-/// The reasons for which there is no answer.
+/// An error that prevented the transport from returning a response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
-    /// The node could not be reached at all; it is tried less often for a while.
+    /// The node could not be reached. Retries back off for a while.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    /// It was reached, and then something went wrong; it is tried again at once.
+    /// The node was reached, but the exchange failed. It is retried immediately.
     #[error("interrupted: {0}")]
     Interrupted(String),
 }
 
-/// A longer append is sent in parts, so that a peer far behind is not sent more than it can
-/// acknowledge in time. An entry that is longer by itself goes alone.
+/// The maximum size of an append request, in bytes. A larger one is split, so that a lagging peer is not sent more than
+/// it can acknowledge before the timeout. A single entry that exceeds the limit is sent alone.
 const APPEND_BYTES: usize = 1 << 20;
 
-/// The slowest link for which a deadline is long enough.
+/// The lowest link throughput that the timeouts allow for.
 const BYTES_PER_SECOND_MIN: u32 = 1 << 20;
 
-/// How many times openraft's deadline (a heartbeat) an append with entries may take: its peer
-/// answers after an fsync, and disks stall. Heartbeats carry no entries and wait for no disk.
+/// The multiple of openraft's timeout (one heartbeat interval) that an append with entries may take, because the peer
+/// responds only after an fsync, and disks can stall. Heartbeats carry no entries and do not wait for a disk.
 const ENTRIES_PATIENCE: u32 = 5;
 
-/// How long a peer may take to install a snapshot that has arrived: an fsync on a slow disk. Not
-/// more, because while a lost one is waited for, the peer falls further behind.
+/// The time that a peer has to install a received snapshot, enough for an fsync on a slow disk. It is kept short,
+/// because the peer falls further behind while the leader waits for a lost snapshot.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(2);
 
 fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / BYTES_PER_SECOND_MIN
 }
 
-/// Makes links, and holds what they share.
+/// Creates the links to peers, and holds the state that they share.
 pub(crate) struct Peers<R: AsyncRuntime> {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) quorum: Arc<Quorum<R>>,
@@ -91,7 +91,7 @@ impl<R: AsyncRuntime> Peers<R> {
     }
 }
 
-// Written out, because a derive would ask the same of `R`.
+// Implemented manually, because a derive would require `R: Clone`.
 impl<R: AsyncRuntime> Clone for Peers<R> {
     fn clone(&self) -> Self {
         Self {
@@ -114,11 +114,11 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers<R> {
     }
 }
 
-/// The way to one peer.
+/// The RPC client for one peer.
 ///
-/// `stream_append` stays openraft's own, which asks one thing at a time. With several under way, openraft
-/// (`drain_acked`) takes an answer for one also for every later append that ends at the same entry, and
-/// dates it by the last of them: an empty append that nobody has answered would count for a quorum.
+/// `stream_append` must keep openraft's default implementation, which has one request in flight at a time. With several
+/// in flight, openraft (`drain_acked`) applies a response to every later append that ends at the same entry, and
+/// timestamps it with the last of them. An unacknowledged empty append would then count toward a quorum.
 pub(crate) struct Link<R: AsyncRuntime> {
     target: NodeId,
     transport: Arc<dyn Transport>,
@@ -126,25 +126,25 @@ pub(crate) struct Link<R: AsyncRuntime> {
     hooks: Arc<dyn LeaseHooks>,
     logs: LogStore,
     audience: Audience<R>,
-    /// Answers for a peer that runs no code.
+    /// Computes the responses of a passive tiebreaker.
     places: Arc<PlaceVoter<R>>,
-    /// What the last heartbeat said to a learner, which has confirmed it.
+    /// The contents of the previous request, if it was a heartbeat that the peer acknowledged.
     told: Option<News>,
 }
 
-/// All that a heartbeat can tell: the term, the leader's last entry there, and the last one that is committed.
+/// The contents of a heartbeat: the term, the previous log ID, and the leader's last committed log ID.
 type News = (u64, Option<LogId>, Option<LogId>);
 
 impl<R: AsyncRuntime> Link<R> {
-    /// Whether a heartbeat need not be sent: every second one to a learner that would hear nothing new. Most members of a
-    /// large cluster are learners, no quorum counts on their answers, and they never stand for election.
+    /// Returns whether to omit this heartbeat. Every second heartbeat to a learner is omitted if it has nothing new.
+    /// Most members of a large cluster are learners, which neither count toward a quorum nor campaign.
     fn skips(&mut self, request: &AppendEntriesRequest<Types<R>>) -> bool {
-        let told = self.told.take();
-        request.entries.is_empty() && told == Some(news(request)) && !self.quorum.votes(self.target)
+        let previous = self.told.take();
+        request.entries.is_empty() && previous == Some(news(request)) && !self.quorum.votes(self.target)
     }
 
-    /// Notices a peer that lacks an entry which it had acknowledged in this term before it was asked. Nobody else can
-    /// have had the entry removed meanwhile, so the peer has lost it.
+    /// Records the peer's acknowledgement, or detects that it lacks an entry that it acknowledged in this term before
+    /// the request was sent. No other leader can have truncated the entry in the meantime, so the peer has lost it.
     fn compare(
         &self,
         term: u64,
@@ -164,7 +164,7 @@ impl<R: AsyncRuntime> Link<R> {
         }
     }
 
-    /// Whether this node may ask for votes.
+    /// Fails if this node has lost acknowledged entries, and therefore must not request votes.
     fn may_be_elected(&self) -> Result<(), RPCError<Types<R>>> {
         match self.logs.lost() {
             Some(_) => Err(RPCError::Unreachable(Unreachable::from_string(LACKS_ENTRIES))),
@@ -175,41 +175,41 @@ impl<R: AsyncRuntime> Link<R> {
     async fn ask(
         &self,
         request: PeerRequest<R>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<PeerReply<R>, RPCError<Types<R>>> {
-        self.send(encode(&request).map_err(broken)?, within).await
+        self.send(encode(&request).map_err(broken)?, timeout).await
     }
 
-    /// As the leader of a term, unless it has to be silent.
+    /// Sends a message as the leader of `term` and records the lease evidence. Fails while the leader must stay silent.
     async fn lead(
         &self,
         term: u64,
         message: Vec<u8>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<PeerReply<R>, RPCError<Types<R>>> {
         if self.quorum.is_silent(term) {
-            return Err(RPCError::Unreachable(Unreachable::from_string("silent, without a quorum")));
+            return Err(RPCError::Unreachable(Unreachable::from_string("paused after quorum loss")));
         }
-        let Answer { reply, evidence_ns } = self.exchange(message, within).await?;
+        let Answer { reply, evidence_ns } = self.exchange(message, timeout).await?;
         if let Some(age) = evidence_ns {
             self.hooks.evidence(term, self.target, Duration::from_nanos(age));
         }
         Ok(reply)
     }
 
-    async fn send(&self, message: Vec<u8>, within: Duration) -> Result<PeerReply<R>, RPCError<Types<R>>> {
-        Ok(self.exchange(message, within).await?.reply)
+    async fn send(&self, message: Vec<u8>, timeout: Duration) -> Result<PeerReply<R>, RPCError<Types<R>>> {
+        Ok(self.exchange(message, timeout).await?.reply)
     }
 
-    async fn exchange(&self, message: Vec<u8>, within: Duration) -> Result<Answer<R>, RPCError<Types<R>>> {
+    async fn exchange(&self, message: Vec<u8>, timeout: Duration) -> Result<Answer<R>, RPCError<Types<R>>> {
         let answer =
-            self.transport.send(self.target, message, within).await.map_err(|error| match error {
-                TransportError::Unreachable(what) => RPCError::Unreachable(Unreachable::from_string(what)),
-                TransportError::Interrupted(what) => broken(what),
+            self.transport.send(self.target, message, timeout).await.map_err(|error| match error {
+                TransportError::Unreachable(reason) => RPCError::Unreachable(Unreachable::from_string(reason)),
+                TransportError::Interrupted(reason) => broken(reason),
             })?;
         match decode(&answer).map_err(broken)? {
-            Answer { reply: PeerReply::Stopped(why), .. } => {
-                Err(RPCError::Unreachable(Unreachable::from_string(why)))
+            Answer { reply: PeerReply::Stopped(reason), .. } => {
+                Err(RPCError::Unreachable(Unreachable::from_string(reason)))
             }
             answer => Ok(answer),
         }
@@ -220,13 +220,13 @@ fn news<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> News {
     (request.vote.leader_id.term, request.prev_log_id, request.leader_commit)
 }
 
-pub(super) fn broken<R: AsyncRuntime>(what: impl ToString) -> RPCError<Types<R>> {
-    RPCError::Network(NetworkError::from_string(what))
+pub(super) fn broken<R: AsyncRuntime>(reason: impl ToString) -> RPCError<Types<R>> {
+    RPCError::Network(NetworkError::from_string(reason))
 }
 
-/// A peer that answers another question than was asked.
+/// Returns the error for a response of the wrong type.
 fn mismatch<R: AsyncRuntime>() -> RPCError<Types<R>> {
-    broken("the answer is to another question")
+    broken("the response type does not match the request")
 }
 
 impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
@@ -250,9 +250,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         let (term, before) = (request.vote.leader_id.term, request.prev_log_id);
         let acknowledged = self.logs.acknowledged.by_peer(self.target, term);
         let (message, sent) = shortened(request, self.quorum.age_as_leader())?;
-        let patience = if message.entries == 0 { 1 } else { ENTRIES_PATIENCE };
-        let within = option.hard_ttl() * patience + transfer_time(message.bytes.len());
-        let PeerReply::Append(reply) = self.lead(term, message.bytes, within).await? else {
+        let factor = if message.entries == 0 { 1 } else { ENTRIES_PATIENCE };
+        let timeout = option.hard_ttl() * factor + transfer_time(message.bytes.len());
+        let PeerReply::Append(reply) = self.lead(term, message.bytes, timeout).await? else {
             return Err(mismatch());
         };
         self.compare(term, before, acknowledged, sent, &reply);
@@ -280,7 +280,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         }
     }
 
-    // The trait's own version grants every pre-vote, which would undo what pre-vote is for.
+    // The default implementation grants every pre-vote, which would defeat the purpose of pre-voting.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types<R>>,
@@ -319,10 +319,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
         let (meta, mut state) = (snapshot.meta, snapshot.snapshot);
         if let Some(place) = self.places.place(self.target) {
-            let (last, within) = (meta.last_log_id, option.hard_ttl().min(SNAPSHOT_PATIENCE));
-            let followed = self.places.follow((self.target, &place), vote, last, within).await;
-            let yields_to = followed.map_err(streaming)?.err();
-            return Ok(SnapshotResponse::new(yields_to.unwrap_or(vote)));
+            let (last, timeout) = (meta.last_log_id, option.hard_ttl().min(SNAPSHOT_PATIENCE));
+            let followed = self.places.follow((self.target, &place), vote, last, timeout).await;
+            let higher_vote = followed.map_err(streaming)?.err();
+            return Ok(SnapshotResponse::new(higher_vote.unwrap_or(vote)));
         }
         if self.audience.is_sealed_for(self.target) {
             let sealed = self.audience.sealing.seal_state(meta.last_log_id, &state);
@@ -330,25 +330,26 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         }
         let request = PeerRequest::<R>::Snapshot { vote, meta, state };
         if !request.is_consistent() {
-            return Err(streaming(RPCError::Unreachable(Unreachable::from_string("deposed meanwhile"))));
+            return Err(streaming(RPCError::Unreachable(Unreachable::from_string("no longer leader"))));
         }
         let message = encode(&request).map_err(|error| streaming(broken(error)))?;
-        let within = option.hard_ttl().min(SNAPSHOT_PATIENCE + transfer_time(message.len()));
-        match self.lead(vote.leader_id.term, message, within).await.map_err(streaming)? {
+        let timeout = option.hard_ttl().min(SNAPSHOT_PATIENCE + transfer_time(message.len()));
+        match self.lead(vote.leader_id.term, message, timeout).await.map_err(streaming)? {
             PeerReply::Snapshot(reply) => Ok(reply),
             _ => Err(streaming(mismatch())),
         }
     }
 }
 
-/// An append as it is sent.
+/// An encoded append request.
 struct Append {
     bytes: Vec<u8>,
     entries: usize,
     shortened: bool,
 }
 
-/// An append of at most [`APPEND_BYTES`] (or of one entry), and the last entry in it.
+/// Encodes `request`, dropping trailing entries until it fits [`APPEND_BYTES_MAX`] or has only one entry. Also returns
+/// the ID of the last included entry.
 fn shortened<R: AsyncRuntime>(
     mut request: AppendEntriesRequest<Types<R>>,
     quorum_age: Option<Duration>,

@@ -1,25 +1,23 @@
-//! Opening a database file, or refusing it by name.
+//! Opens a database file, or rejects it with an error that identifies the problem.
 //!
-//! A node that votes on the strength of a damaged file can undo what a majority acknowledged, so a
-//! file is trusted only after it was read whole:
+//! A node that votes on the basis of a damaged file can undo changes that a majority has acknowledged, so a file is
+//! trusted only after it has been read completely:
 //!
-//! 1. The file is locked. A second daemon is told so and touches nothing.
-//! 2. A *copy in memory* is opened with redb's integrity check, which may recover or assert as it
-//!    likes: the file itself is not written to while it is in doubt.
-//! 3. Every record of the copy is read: its checksum, its version, its place in the log.
-//! 4. What was read is written back, as it is, and synced. After a crash, and worse after a failed
-//!    fsync, the operating system shows what was written and not what is on the disk; a vote that
-//!    only the page cache remembers must not be built upon.
-//! 5. Only then the file itself is opened. If it was not closed cleanly, redb recovers it to its
-//!    last complete transaction, as after every power cut.
+//! 1. The file is locked. A second daemon gets an error and does not modify the file.
+//! 2. An *in-memory copy* is opened with redb's integrity check, which may run recovery or panic. The file itself is
+//!    not written until it has been verified.
+//! 3. Every record of the copy is read, and its checksum, version and position in the log are verified.
+//! 4. The bytes that were read are written back unchanged and synced. After a crash, and especially after a failed
+//!    fsync, reads return the contents of the page cache, which may differ from the disk. The node must not rely on a
+//!    vote that exists only in the page cache.
+//! 5. Only then is the file itself opened with redb. If it was not closed cleanly, redb recovers it to the last
+//!    complete transaction, as it does after a power failure.
 //!
-//! Nothing is repaired that a power cut could not have caused, and a file that is refused is left
-//! as it was, byte for byte.
+//! Only damage that a power failure could have caused is repaired. A rejected file is left unchanged, byte for byte.
 //!
-//! One limit cannot be removed within one file: if a file was *not* closed cleanly, damage inside
-//! the pages of its very last transaction looks like that transaction never completed, and redb
-//! falls back to the one before. The node then is in the same position as after a disk that lied
-//! about one fsync, which `acknowledged.rs` is for.
+//! One limitation cannot be removed with a single file. If the file was *not* closed cleanly, damage to the pages of
+//! its last transaction is indistinguishable from an incomplete transaction, and redb falls back to the previous one.
+//! This has the same effect as a disk that falsely reported an fsync as complete, which `acknowledged.rs` handles.
 
 use super::acknowledged::PositionNote;
 use super::disk::Disk;
@@ -41,11 +39,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-/// redb's cache, in bytes. The whole database of a large cluster is a few megabytes, and the state
-/// is in memory anyway; its default of 1 GiB is meant for other things.
+/// The size of redb's cache, in bytes. The whole database of a large cluster is a few megabytes, and the state is in
+/// memory anyway, so redb's default of 1 GiB is unnecessary.
 const CACHE_BYTES: usize = 4 << 20;
 
-/// The format of a new file. Later it is the version in force, so that software that does not speak that refuses it.
+/// The format version of a new file. The marker is later raised to the active protocol version, so that software that
+/// does not support that version rejects the file.
 pub(super) const FORMAT: u32 = 1;
 
 /// The tables of the file.
@@ -53,82 +52,82 @@ pub(crate) mod tables {
     use redb::TableDefinition;
     /// Log entries by index.
     pub(crate) const LOG: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("log");
-    /// Single records by name. Its own name says whose file this is.
+    /// Singleton records by name. The table name identifies the file as a Steadfast database.
     pub(crate) const SINGLE: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("steadfast");
 }
 
-/// The mark that says whose file this is.
+/// The record that identifies the format and the owner of the file.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Marker {
     pub(super) format: u32,
-    /// The node whose votes and log these are. Another node must never vote with them.
+    /// The node that owns the vote and the log. No other node may ever vote with them.
     pub(super) node: NodeId,
 }
 
-/// What to do where there is no file.
+/// The action to take if the database file does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfMissing {
-    /// Make one: the node is just becoming a member.
+    /// Create the file. The node is becoming a member.
     Create,
-    /// Refuse: the node is a member, and its votes and log are gone.
+    /// Return an error. The node is already a member, so its vote and log have been lost.
     Refuse,
 }
 
-/// The reasons for which a file was not opened. It is left as it was.
+/// An error that prevented the database file from being opened. The file is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// There is no file.
-    #[error("{file} is missing, but this node is a member already; {REPAIR}")]
+    /// The file does not exist.
+    #[error("{file} is missing, but this node is already a cluster member; {REPAIR}")]
     Missing {
         /// The database file.
         file: String,
     },
-    /// It is not a database of this software.
-    #[error("{file} is not a Steadfast database: {what}; move it away, or correct `data_dir`")]
+    /// The file is not a Steadfast database.
+    #[error("{file} is not a Steadfast database ({what}); move the file away, or correct `data_dir`")]
     Foreign {
         /// The database file.
         file: String,
-        /// What it is instead.
+        /// The reason why the file was not recognized.
         what: String,
     },
-    /// It was one.
-    #[error("{file} is damaged: {what}; it was not changed; {REPAIR}")]
+    /// The file is a Steadfast database, but is corrupt.
+    #[error("{file} is damaged ({what}) and was left unchanged; {REPAIR}")]
     Damaged {
         /// The database file.
         file: String,
-        /// What is wrong, and where.
+        /// A description of the damage and its location.
         what: String,
     },
-    /// A newer version of the software wrote it.
+    /// The file was written by a newer software version.
     #[error(
-        "{file} was written by a newer Steadfast (version {found} of its format, this software reads up to \
-         {supported}); upgrade this node before it is started again"
+        "{file} was written by a newer Steadfast version (format {found}; this version supports formats up to \
+         {supported}); upgrade this node before starting it again"
     )]
     TooNew {
         /// The database file.
         file: String,
-        /// The version found.
+        /// The format version of the file.
         found: u32,
-        /// The newest that this software reads.
+        /// The highest format version that this software supports.
         supported: u32,
     },
-    /// It holds the votes and the log of another node.
-    #[error("{file} belongs to node number {found}, and this is node number {expected}; correct `data_dir`")]
+    /// The file contains the vote and the log of another node.
+    #[error("{file} belongs to node number {found}, but this is node number {expected}; correct `data_dir`")]
     OtherNode {
         /// The database file.
         file: String,
-        /// Whose it is.
+        /// The node that owns the file.
         found: NodeId,
-        /// The node that opens it.
+        /// The node that tried to open the file.
         expected: NodeId,
     },
-    /// Another process has it open.
-    #[error("{file} is in use by another process; stop it first, or correct `data_dir`")]
+    /// Another process holds the file lock.
+    #[error("{file} is in use by another process; stop that process, or correct `data_dir`")]
     Locked {
         /// The database file.
         file: String,
     },
-    /// The operating system refused.
+    /// The operating system returned an error.
     #[error("cannot open {file}: {source}")]
     Io {
         /// The database file.
@@ -139,10 +138,10 @@ pub enum OpenError {
     },
 }
 
-const REPAIR: &str = "restore it from a backup, or have this node rejoin: `steadfast node evict` it on another \
-                      member, move its data directory away, and `steadfast join`";
+const REPAIR: &str = "restore the file from a backup, or rejoin this node: run `steadfast node evict` for it on \
+                      another member, move its data directory away, and run `steadfast join`";
 
-/// A database that was checked and opened, ready to be started.
+/// A verified and opened database, on which an engine can be started.
 pub struct OpenStore {
     pub(super) node: NodeId,
     pub(super) format: u32,
@@ -158,38 +157,38 @@ pub struct OpenStore {
 }
 
 impl OpenStore {
-    /// Notes what is acknowledged in a second place, by which a file that went back is known.
+    /// Records acknowledgements in `note` as well, so that a rollback of the database file can be detected.
     #[must_use]
     pub fn noted_in(self, note: Arc<dyn PositionNote>) -> Self {
         Self { note: Some(note), ..self }
     }
 
-    /// Opens third votes that run no code by this.
+    /// Uses `places` to access the records of passive tiebreakers.
     #[must_use]
     pub fn with_vote_places(self, places: Arc<dyn VotePlaces>) -> Self {
         Self { places, ..self }
     }
 
-    /// Whether the node votes alone, as far as its log says.
+    /// Returns whether this node is the only voter according to its log.
     #[must_use]
     pub fn votes_alone(&self) -> bool {
         self.voters == BTreeSet::from([self.node])
     }
 
-    /// Lets the node ask for no votes until [`super::Engine::stand_for_election`].
+    /// Prevents the node from requesting votes until [`super::Engine::enable_elections`] is called.
     #[must_use]
     pub fn holding_elections(self) -> Self {
         Self { holds_elections: true, ..self }
     }
 
-    /// It is a witness's: changes are stored as they come, sealed, and not applied.
+    /// Marks the database as that of a witness, which stores changes in encrypted form and does not apply them.
     #[must_use]
     pub fn of_witness(self) -> Self {
         Self { is_witness: true, holds_elections: true, ..self }
     }
 }
 
-/// The contents of the records.
+/// The verified contents of a database file.
 pub(super) struct Loaded {
     pub(super) format: u32,
     pub(super) log: Log,
@@ -198,10 +197,10 @@ pub(super) struct Loaded {
     pub(super) voters: BTreeSet<NodeId>,
 }
 
-/// Opens the database of `node`, or makes it.
+/// Opens the database of `node`. `if_missing` determines whether a missing file is created.
 ///
 /// # Errors
-/// [`OpenError`]; the file was not changed.
+/// [`OpenError`]. An existing file is left unchanged.
 pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<OpenStore, OpenError> {
     let label = path.display().to_string();
     let io = |source| OpenError::Io { file: label.clone(), source };
@@ -212,7 +211,7 @@ pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<Ope
         }
     }
     let file = OpenOptions::new().read(true).write(true).open(path).map_err(io)?;
-    // Held by the open file itself, so redb, which takes the same lock, takes it over.
+    // The lock belongs to the open file description, so redb, which takes the same lock, inherits it.
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Err(OpenError::Locked { file: label }),
@@ -222,10 +221,10 @@ pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<Ope
     open_backend(backend, node, &label)
 }
 
-/// Opens a database in any storage. `label` names it in errors.
+/// Opens a database on any storage backend. `label` identifies the database in error messages.
 ///
 /// # Errors
-/// [`OpenError`]; the storage was not written to.
+/// [`OpenError`]. The contents of the storage are left unchanged.
 pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> Result<OpenStore, OpenError> {
     let bytes = read_whole(&backend, label)?;
     let Loaded { format, log, snapshot, sealing, voters } = verify::verify(&bytes, node, label)?;
@@ -252,44 +251,44 @@ pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> 
 fn read_whole(backend: &impl StorageBackend, label: &str) -> Result<Vec<u8>, OpenError> {
     let io = |source| OpenError::Io { file: label.to_owned(), source };
     let len = backend.len().map_err(io)?;
-    let mut bytes = vec![0; usize::try_from(len).map_err(|_| damaged(label, "it is too long"))?];
+    let mut bytes = vec![0; usize::try_from(len).map_err(|_| damaged(label, "the file is too large"))?];
     backend.read(0, &mut bytes).map_err(io)?;
     Ok(bytes)
 }
 
-/// Makes the database of `node` in empty storage.
+/// Creates the database of `node` on an empty storage backend.
 ///
 /// # Errors
-/// [`OpenError`].
+/// [`OpenError`] if the database cannot be written.
 pub fn create_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> Result<(), OpenError> {
     guarded(label, || {
         let database = builder().create_with_backend(backend)?;
-        let make = || -> Result<(), redb::Error> {
+        let initialize = || -> Result<(), redb::Error> {
             let transaction = database.begin_write()?;
             transaction.open_table(tables::LOG)?;
             let marker = record::seal(Name::Marker, &Marker { format: FORMAT, node });
             transaction.open_table(tables::SINGLE)?.insert(Name::Marker.key(), marker.as_slice())?;
             Ok(transaction.commit()?)
         };
-        make().map_err(|error| DatabaseError::Storage(super::failure::io_error(error).into()))?;
+        initialize().map_err(|error| DatabaseError::Storage(super::failure::io_error(error).into()))?;
         database.close()
     })
 }
 
-/// A new file appears under its name only when it is complete.
+/// Creates the file under a temporary name and renames it, so that `path` never refers to an incomplete database.
 fn create_file(path: &Path, node: NodeId) -> Result<(), OpenError> {
     let label = path.display().to_string();
     let io = |source| OpenError::Io { file: label.clone(), source };
-    let unfinished = path.with_extension("new");
-    // It holds the cluster's private keys: for its owner alone.
+    let temporary = path.with_extension("new");
+    // The file will contain the cluster's private keys, so only its owner may access it.
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).mode(0o600);
-    let file = options.open(&unfinished).map_err(io)?;
+    let file = options.open(&temporary).map_err(io)?;
     let backend = FileBackend::new(file).map_err(|error| refused(&label, error))?;
     create_backend(backend, node, &label)?;
-    std::fs::rename(&unfinished, path).map_err(io)?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    OpenOptions::new().read(true).open(folder).and_then(|folder| folder.sync_all()).map_err(io)
+    std::fs::rename(&temporary, path).map_err(io)?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    OpenOptions::new().read(true).open(dir).and_then(|dir| dir.sync_all()).map_err(io)
 }
 
 pub(super) fn builder() -> Builder {
@@ -298,15 +297,14 @@ pub(super) fn builder() -> Builder {
     builder
 }
 
-/// Runs redb on a file that may be damaged: where it asserts instead of returning an error, that
-/// is an error too.
+/// Runs a redb operation on a file that may be damaged, and converts both errors and panics into an [`OpenError`].
 pub(super) fn guarded<T>(
     label: &str,
     open: impl FnOnce() -> Result<T, DatabaseError>,
 ) -> Result<T, OpenError> {
     match catch_unwind(AssertUnwindSafe(open)) {
         Ok(opened) => opened.map_err(|error| refused(label, error)),
-        Err(_) => Err(damaged(label, "its pages contradict each other")),
+        Err(_) => Err(damaged(label, "its pages are inconsistent")),
     }
 }
 
@@ -319,7 +317,7 @@ pub(super) fn refused(label: &str, error: DatabaseError) -> OpenError {
     match error {
         DatabaseError::DatabaseAlreadyOpen => OpenError::Locked { file },
         DatabaseError::UpgradeRequired(version) => {
-            OpenError::Foreign { file, what: format!("its format is redb's old version {version}") }
+            OpenError::Foreign { file, what: format!("it uses the obsolete redb format version {version}") }
         }
         DatabaseError::Storage(redb::StorageError::Io(source)) => OpenError::Io { file, source },
         DatabaseError::Storage(redb::StorageError::Corrupted(what)) => OpenError::Damaged { file, what },

@@ -1,6 +1,7 @@
-//! Two nodes of which one votes: its writes wait for the other node's disk, and its vote can be shared for a hand-over.
+//! Two-node clusters with a single voter: writes wait for the partner's disk, and the partner can be made a voter for
+//! a leadership transfer.
 //!
-//! The rules are those of the model `membership/tests/vote_hand_over.rs`.
+//! The model in `membership/tests/vote_hand_over.rs` specifies the rules.
 
 use super::handle::Engine;
 use super::standing::Standing;
@@ -10,21 +11,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 impl<R: AsyncRuntime> Engine<R> {
-    /// The other one of two nodes, if this one leads with the only vote and the other one answers.
+    /// Returns the other node of a two-node cluster, if this node is the leader and only voter, and the other responds.
     #[must_use]
     pub fn answering_partner(&self) -> Option<NodeId> {
         let state = self.state();
         let mut others = state.nodes.iter().filter(|(id, node)| **id != self.0.node && node.confirmed);
         let (Some((partner, _)), None) = (others.next(), others.next()) else { return None };
         let Standing { voters, peers, .. } = self.standing();
-        // A node without a vote gets every second heartbeat only.
-        let answers = peers.get(partner)?.answered_age? <= self.0.settings.election_max * 2;
-        (answers && voters == BTreeSet::from([self.0.node])).then_some(*partner)
+        // A learner receives only every second heartbeat.
+        let is_responding = peers.get(partner)?.answered_age? <= self.0.settings.election_max * 2;
+        (is_responding && voters == BTreeSet::from([self.0.node])).then_some(*partner)
     }
 
-    /// Waits until the entry at `index` is on the partner's disk too, so that `quorum force` loses nothing there. A
-    /// partner that falls silent, or takes longer than `within`, is not waited for.
-    pub(super) async fn wait_for_partner_disk(&self, index: u64, within: Duration) {
+    /// Waits until the entry at `index` is also durable on the partner, so that `quorum force` on the partner does not
+    /// lose it. Stops waiting if the partner stops responding or `timeout` expires.
+    pub(super) async fn wait_for_partner_disk(&self, index: u64, timeout: Duration) {
         let lacks_entry = || {
             let matched = |partner| self.standing().peers.get(&partner)?.matched;
             self.answering_partner().is_some_and(|partner| matched(partner) < Some(index))
@@ -40,13 +41,13 @@ impl<R: AsyncRuntime> Engine<R> {
                 }
             }
         };
-        let _ = R::timeout(within, stored).await;
+        let _ = R::timeout(timeout, stored).await;
     }
 
-    /// Lets the partner vote too, so that it can be handed the leadership. Returns whether it votes now.
-    pub async fn share_vote(&self, within: Duration) -> bool {
+    /// Makes the partner a voter, so that leadership can be transferred to it. Returns whether this succeeded.
+    pub async fn share_vote(&self, timeout: Duration) -> bool {
         let ready = self.answering_partner().filter(|partner| self.standing().caught_up(*partner));
         let Some(partner) = ready else { return false };
-        self.change_voters(BTreeSet::from([self.0.node, partner]), within).await.is_ok()
+        self.change_voters(BTreeSet::from([self.0.node, partner]), timeout).await.is_ok()
     }
 }

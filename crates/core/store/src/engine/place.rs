@@ -1,64 +1,67 @@
-//! The record of a third vote that runs no code, and Raft's rules for it.
+//! The vote record of a passive tiebreaker, and the Raft rules that apply to it.
 //!
-//! Such a vote is kept in a directory or an object store. A node that needs its answer decides it itself, by these rules,
-//! and then changes the record, if that is still as it was read (`place_voter.rs`).
+//! A passive tiebreaker runs no Steadfast process: its vote is stored in a location such as a directory or an object
+//! store. A node that needs a response from it computes that response by these rules, and then updates the record
+//! with a compare-and-swap (`place_voter.rs`).
 
 use super::types::{LogId, Vote};
 use model::NodeId;
 use model::stored::{Versioned, VotePlace};
 use serde::{Deserialize, Serialize};
 
-/// What a voter has to remember.
+/// The persistent Raft state of a passive tiebreaker.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct VoteRecord {
-    /// As [`VotePlace::record`].
+    /// The identity of the record; see [`VotePlace::record`].
     name: String,
-    /// As [`VotePlace::number`].
+    /// The sequence number that reveals a stale copy; see [`VotePlace::number`].
     pub(crate) number: u64,
-    /// The vote that it gave last, or the leader that it followed last.
+    /// The most recent vote, either granted to a candidate or adopted from a leader.
     pub(crate) vote: Vote,
-    /// The newest entry that it counts as having. A leader that asks for its word has that entry on its own disk.
+    /// The last entry that the tiebreaker is considered to have. A leader records only entries that are durable on its
+    /// own disk.
     pub(crate) last: Option<LogId>,
 }
 
-/// The first record of a place: it has given no vote yet.
+/// Returns the encoded initial record of a tiebreaker, which has not voted yet.
 #[must_use]
 pub fn first_vote_record(place: &VotePlace) -> Vec<u8> {
     let vote = Vote::new(0, NodeId(0));
     Versioned::encode(VoteRecord { name: place.record.clone(), number: place.number, vote, last: None })
 }
 
-/// The name in a record, which says whose it is; nothing, if it is none.
+/// Returns the name that identifies a stored vote record, or `None` if `stored` is not a valid record.
 #[must_use]
 pub fn vote_record_name(stored: &[u8]) -> Option<String> {
     Versioned::<VoteRecord>::decode(stored).ok().map(|record| record.name)
 }
 
 impl VoteRecord {
-    /// Reads the record of `place`.
+    /// Decodes and validates the record of `place`.
     ///
     /// # Errors
-    /// Why what is there has no vote.
+    /// A description of the problem if the record is missing, unreadable, replaced or stale, and so cannot vote.
     pub(crate) fn read(place: &VotePlace, stored: Option<&[u8]>) -> Result<Self, String> {
-        let stored =
-            stored.ok_or("its record is gone: the place was emptied, or is another one on this node")?;
-        let record: Self = Versioned::decode(stored).map_err(|error| format!("its record is {error}"))?;
+        let stored = stored.ok_or(
+            "the vote record is missing; the location was emptied, or refers to different storage on this node",
+        )?;
+        let record: Self = Versioned::decode(stored).map_err(|error| format!("the vote record is {error}"))?;
         if record.name != place.record {
             return Err(
-                "its record was replaced: the place was set anew, or a node was forced to go on alone"
+                "the vote record was replaced; the tiebreaker was set again, or quorum was forced on a node"
                     .to_owned(),
             );
         }
         if record.number < place.number {
             let (found, known) = (record.number, place.number);
             return Err(format!(
-                "its record is an old copy (number {found}, the cluster knows {known}): it was restored from a backup"
+                "the vote record is stale (number {found}, expected at least {known}); it was restored from a backup"
             ));
         }
         Ok(record)
     }
 
-    /// Whether it is the record that counts.
+    /// Returns whether this record belongs to `place` and is not stale.
     pub(crate) fn is_of(&self, place: &VotePlace) -> bool {
         self.name == place.record && self.number >= place.number
     }
@@ -67,10 +70,10 @@ impl VoteRecord {
         Versioned::encode(self)
     }
 
-    /// The record once it has followed a leader up to an entry.
+    /// Returns the record that results from accepting the entries of `leader` up to `last`.
     ///
     /// # Errors
-    /// The newer vote that the leader has to yield to.
+    /// The stored vote, if it supersedes the leader's.
     pub(crate) fn following(&self, leader: &Vote, last: Option<LogId>) -> Result<Self, Vote> {
         if *leader >= self.vote {
             Ok(Self { vote: *leader, last: self.last.max(last), ..self.clone() })
@@ -79,15 +82,15 @@ impl VoteRecord {
         }
     }
 
-    /// Whether a candidate whose log ends with `last` would get this vote.
+    /// Returns whether a candidate whose log ends at `last` would be granted the vote.
     pub(crate) fn would_elect(&self, candidate: &Vote, last: Option<LogId>) -> bool {
         *candidate >= self.vote && last >= self.last
     }
 
-    /// The record once it has given its vote to a candidate.
+    /// Returns the record that results from granting the vote to `candidate`.
     ///
     /// # Errors
-    /// The vote that it keeps.
+    /// The stored vote, if the request is denied.
     pub(crate) fn electing(&self, candidate: &Vote, last: Option<LogId>) -> Result<Self, Vote> {
         if self.would_elect(candidate, last) {
             Ok(Self { vote: *candidate, ..self.clone() })
@@ -96,12 +99,12 @@ impl VoteRecord {
         }
     }
 
-    /// The record under the next number.
+    /// Returns the record with a sequence number above both its own and `known`.
     pub(crate) fn numbered_after(&self, known: u64) -> Self {
         Self { number: self.number.max(known) + 1, ..self.clone() }
     }
 
-    /// The record under a name that nobody asks for.
+    /// Returns the record under a name that no node expects, so that it can never vote again.
     pub(crate) fn retired(&self) -> Self {
         Self { name: format!("{} retired", self.name), ..self.clone() }
     }
@@ -137,25 +140,25 @@ mod tests {
     fn one_candidate_gets_the_vote_of_a_term() {
         let given = first().electing(&candidate(3, 1), entry(2, 8)).unwrap();
         assert_eq!(given.electing(&candidate(3, 2), entry(2, 9)), Err(candidate(3, 1)));
-        assert_eq!(given.electing(&candidate(3, 1), entry(2, 8)), Ok(given.clone()), "asked again");
+        assert_eq!(given.electing(&candidate(3, 1), entry(2, 8)), Ok(given.clone()), "repeated request");
         assert!(given.electing(&candidate(4, 2), entry(2, 8)).is_ok());
     }
 
     #[test]
     fn a_candidate_without_the_newest_entry_gets_no_vote() {
-        let told = first().following(&leader(2, 1), entry(2, 8)).unwrap();
-        assert!(!told.would_elect(&candidate(3, 2), entry(2, 7)));
-        assert!(!told.would_elect(&candidate(3, 2), entry(1, 90)));
-        assert!(told.would_elect(&candidate(3, 2), entry(2, 8)));
-        let of_older_entry = told.following(&leader(2, 1), entry(2, 5)).unwrap();
-        assert_eq!(of_older_entry.last, entry(2, 8), "what it was told once counts");
+        let record = first().following(&leader(2, 1), entry(2, 8)).unwrap();
+        assert!(!record.would_elect(&candidate(3, 2), entry(2, 7)));
+        assert!(!record.would_elect(&candidate(3, 2), entry(1, 90)));
+        assert!(record.would_elect(&candidate(3, 2), entry(2, 8)));
+        let of_older_entry = record.following(&leader(2, 1), entry(2, 5)).unwrap();
+        assert_eq!(of_older_entry.last, entry(2, 8), "the last entry never moves backward");
     }
 
     #[test]
     fn a_replaced_leader_is_sent_away() {
         let given = first().electing(&candidate(4, 2), entry(2, 8)).unwrap();
         assert_eq!(given.following(&leader(3, 1), entry(3, 9)), Err(candidate(4, 2)));
-        assert!(given.following(&leader(4, 1), entry(2, 8)).is_ok(), "the others have elected it");
+        assert!(given.following(&leader(4, 1), entry(2, 8)).is_ok(), "the other voters elected this leader");
     }
 
     #[test]
@@ -163,7 +166,7 @@ mod tests {
         let stored = first().numbered_after(6).write();
         assert_eq!(VoteRecord::read(&place(7), Some(&stored)).unwrap().number, 7);
         let problem = |place: &VotePlace, stored| VoteRecord::read(place, stored).unwrap_err();
-        assert!(problem(&place(8), Some(&stored)).contains("number 7, the cluster knows 8"));
+        assert!(problem(&place(8), Some(&stored)).contains("number 7, expected at least 8"));
         assert!(problem(&place(1), None).contains("emptied"));
         assert!(problem(&place(1), Some(b"{\"version\":9,\"body\":{}}")).contains("newer Steadfast"));
         assert!(problem(&place(1), Some(&first().retired().write())).contains("replaced"));

@@ -1,15 +1,16 @@
-//! A voter that runs no code: whoever asks it plays its part in Raft on its record.
+//! Acts as a passive tiebreaker in Raft: the requesting node executes the voter's rules on the stored vote record.
 //!
-//! Each of these rules is needed; the crate `sim` leaves them out one at a time, and notices.
+//! Each of the following rules is necessary. The crate `sim` omits them one at a time and detects the violation.
 //!
-//! * The record is changed only if it is still as it was read.
-//! * It is told only of entries that are on the leader's own disk. Otherwise, after a crash, nobody might have the entry
-//!   that it asks for, and nobody would ever have its vote again.
-//! * A request is answered only by a change that began after it, also if that changes nothing: a read may come out of a
-//!   cache, and an earlier answer proves nothing now.
-//! * Leases have no evidence from it, so a successor's wait runs from its victory.
+//! * The record is updated only by compare-and-swap, that is, only if it has not changed since it was read.
+//! * The record refers only to entries that are durable on the leader. Otherwise, after a crash, possibly no node would
+//!   have the entry that the record requires, and no candidate could ever obtain its vote again.
+//! * A request is acknowledged only by a write that started after the request, even if that write changes nothing. A
+//!   read may be served from a cache, and an earlier result does not prove the current state.
+//! * The tiebreaker provides no lease evidence, so a new leader measures its wait from the time of its election.
 //!
-//! It rests while the others are a majority without it: each access costs time, and wakes a distant server.
+//! The tiebreaker is not accessed while the other voters form a majority without it, because each access adds latency
+//! and wakes a remote server.
 
 use super::BoxFuture;
 use super::handle::Engine;
@@ -29,47 +30,47 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at whether an entry is on this node's disk.
+/// The interval for polling whether an entry is durable on this node.
 const DISK_LOOK: Duration = Duration::from_millis(1);
 
-/// How long a change may take that waits for a disk or brings new entries. Heartbeats have an interval.
+/// The minimum timeout of an append with entries, which may wait for a disk. Heartbeats use the heartbeat interval.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Reads and changes the records of third votes.
+/// Reads and updates the vote records of passive tiebreakers.
 pub trait VotePlaces: Send + Sync + 'static {
-    /// Reads the record in an access that begins now. `None`: there is none.
-    fn read(&self, place: &VotePlace, within: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>>;
+    /// Reads the record with an access that starts now. Returns `None` if the record does not exist.
+    fn read(&self, place: &VotePlace, timeout: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>>;
 
-    /// Replaces the record, if nobody has changed it since this process read or replaced it last. Returns whether it was
-    /// replaced.
+    /// Replaces the record if it has not changed since this process last read or replaced it (compare-and-swap).
+    /// Returns whether the record was replaced.
     fn replace(
         &self,
         place: &VotePlace,
         record: Vec<u8>,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<Result<bool, String>>;
 }
 
-/// For an engine whose cluster has no such vote.
+/// The default for an engine without a passive tiebreaker. Every access fails.
 pub(crate) struct NoPlaces;
 
 impl VotePlaces for NoPlaces {
     fn read(&self, _: &VotePlace, _: Duration) -> BoxFuture<Result<Option<Vec<u8>>, String>> {
-        Box::pin(std::future::ready(Err("this program cannot open it".to_owned())))
+        Box::pin(std::future::ready(Err("this program cannot access tiebreaker storage".to_owned())))
     }
 
     fn replace(&self, _: &VotePlace, _: Vec<u8>, _: Duration) -> BoxFuture<Result<bool, String>> {
-        Box::pin(std::future::ready(Err("this program cannot open it".to_owned())))
+        Box::pin(std::future::ready(Err("this program cannot access tiebreaker storage".to_owned())))
     }
 }
 
-/// Plays the part of the third vote.
+/// Computes the Raft responses of a passive tiebreaker from its vote record.
 pub(crate) struct PlaceVoter<R: AsyncRuntime> {
     places: Arc<dyn VotePlaces>,
     quorum: Arc<Quorum<R>>,
     logs: LogStore,
     states: WatchReceiverOf<Types<R>, AppliedState>,
-    /// The record as this node read or changed it last. Locked during an access.
+    /// The record as this node last read or wrote it. The lock is held for the duration of an access.
     known: MutexOf<Types<R>, Option<VoteRecord>>,
 }
 
@@ -83,105 +84,107 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
         Arc::new(Self { places, quorum, logs, states, known: MutexOf::<Types<R>, _>::new(None) })
     }
 
-    /// The place of a voter, if it runs no code.
+    /// Returns the storage location of `voter` if it is a passive tiebreaker.
     pub(crate) fn place(&self, voter: NodeId) -> Option<VotePlace> {
         self.states.borrow_watched().state.witnesses.get(&voter)?.place.clone()
     }
 
-    /// As a follower: answers entries, or a heartbeat.
+    /// Handles an append request or a heartbeat as a follower would.
     pub(crate) async fn append(
         &self,
         place: (NodeId, &VotePlace),
         request: &AppendEntriesRequest<Types<R>>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
         let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
-        let within = if request.entries.is_empty() { within } else { within.max(PATIENCE) };
-        let followed = self.follow(place, request.vote, last, within).await?;
+        let timeout = if request.entries.is_empty() { timeout } else { timeout.max(PATIENCE) };
+        let followed = self.follow(place, request.vote, last, timeout).await?;
         Ok(followed.map_or_else(AppendEntriesResponse::HigherVote, |()| AppendEntriesResponse::Success))
     }
 
-    /// Follows a leader up to an entry. The inner error is the vote that the leader has to yield to.
+    /// Accepts the entries of `leader` up to `last`. The inner error is the stored vote that supersedes the leader's.
     pub(crate) async fn follow(
         &self,
         (voter, place): (NodeId, &VotePlace),
         leader: Vote,
         last: Option<LogId>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Result<(), Vote>, RPCError<Types<R>>> {
         if !self.quorum.needs(voter) {
-            return Err(unreachable("the third vote rests: the nodes are a majority without it"));
+            return Err(unreachable("the tiebreaker is idle because the nodes form a majority without it"));
         }
         let followed = async {
             while self.logs.acknowledged.position().last < last {
                 R::sleep(DISK_LOOK).await;
             }
-            self.change(place, within, |record| record.following(&leader, last)).await
+            self.change(place, timeout, |record| record.following(&leader, last)).await
         };
-        Ok(in_time::<R, _>(within, followed).await.map_err(broken)?.map(drop))
+        Ok(in_time::<R, _>(timeout, followed).await.map_err(broken)?.map(drop))
     }
 
-    /// As a voter: gives its vote, or tells whom it has given it.
+    /// Handles a vote request: grants the vote, or returns the stored vote with the denial.
     pub(crate) async fn vote(
         &self,
         place: &VotePlace,
         request: &VoteRequest<Types<R>>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
         self.leader_goes_first(request)?;
-        let change = self.change(place, within, |record| record.electing(&request.vote, request.last_log_id));
-        let given = in_time::<R, _>(within, change).await.map_err(broken)?;
-        Ok(match given {
+        let change = self.change(place, timeout, |record| record.electing(&request.vote, request.last_log_id));
+        let granted = in_time::<R, _>(timeout, change).await.map_err(broken)?;
+        Ok(match granted {
             Ok(record) => VoteResponse::new(record.vote, record.last, true),
-            Err(kept) => VoteResponse::new(kept, None, false),
+            Err(stored_vote) => VoteResponse::new(stored_vote, None, false),
         })
     }
 
-    /// Whether it would give its vote.
+    /// Handles a pre-vote request, without modifying the record.
     pub(crate) async fn pre_vote(
         &self,
         place: &VotePlace,
         request: &VoteRequest<Types<R>>,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
         self.leader_goes_first(request)?;
-        let record = in_time::<R, _>(within, self.read(place, within)).await.map_err(broken)?;
-        let would = record.would_elect(&request.vote, request.last_log_id);
-        Ok(VoteResponse::new(record.vote, record.last, would))
+        let record = in_time::<R, _>(timeout, self.read(place, timeout)).await.map_err(broken)?;
+        let would_grant = record.would_elect(&request.vote, request.last_log_id);
+        Ok(VoteResponse::new(record.vote, record.last, would_grant))
     }
 
-    /// If the line between two nodes is cut, both could have this vote. The leader asks at once, so it goes on and nothing
-    /// moves; the other asks later.
+    /// Fails if a leader was heard from recently, except during a leadership transfer. If the link between two nodes
+    /// fails, either could obtain the tiebreaker's vote. The leader accesses it immediately and the follower later,
+    /// so the leader remains in place and no group moves.
     fn leader_goes_first(&self, request: &VoteRequest<Types<R>>) -> Result<(), RPCError<Types<R>>> {
         match self.quorum.has_heard_lately() && !request.leadership_transfer {
-            true => Err(unreachable("the third vote is left to the leader for a moment")),
+            true => Err(unreachable("the tiebreaker is briefly reserved for the current leader")),
             false => Ok(()),
         }
     }
 
-    async fn read(&self, place: &VotePlace, within: Duration) -> Result<VoteRecord, String> {
+    async fn read(&self, place: &VotePlace, timeout: Duration) -> Result<VoteRecord, String> {
         let mut known = self.known.lock().await;
         *known = None;
-        let stored = self.places.read(place, within).await?;
+        let stored = self.places.read(place, timeout).await?;
         let record = VoteRecord::read(place, stored.as_deref())?;
         *known = Some(record.clone());
         Ok(record)
     }
 
-    /// Changes the record, as often as another node comes first. The inner error is `decide`'s, which changes nothing.
+    /// Updates the record by compare-and-swap, and retries whenever another node has changed it first. The inner error
+    /// comes from `decide`, and leaves the record unchanged.
     async fn change<E: Send>(
         &self,
         place: &VotePlace,
-        within: Duration,
+        timeout: Duration,
         decide: impl Fn(&VoteRecord) -> Result<VoteRecord, E> + Send + Sync,
     ) -> Result<Result<VoteRecord, E>, String> {
         let mut known = self.known.lock().await;
         loop {
-            // An access that is given up leaves nothing behind that could be relied on.
+            // Take the cached record, so that a cancelled or failed access cannot leave a stale one behind.
             let current = match known.take().filter(|record| record.is_of(place)) {
                 Some(current) => current,
                 None => {
-                    let stored = self.places.read(place, within).await?;
+                    let stored = self.places.read(place, timeout).await?;
                     VoteRecord::read(place, stored.as_deref())?
                 }
             };
@@ -192,7 +195,7 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
                     return Ok(Err(refused));
                 }
             };
-            if self.places.replace(place, next.write(), within).await? {
+            if self.places.replace(place, next.write(), timeout).await? {
                 *known = Some(next.clone());
                 return Ok(Ok(next));
             }
@@ -201,43 +204,44 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
 }
 
 async fn in_time<R: AsyncRuntime, T: Send>(
-    within: Duration,
+    timeout: Duration,
     access: impl Future<Output = Result<T, String>> + Send,
 ) -> Result<T, String> {
-    R::timeout(within, access)
+    R::timeout(timeout, access)
         .await
-        .unwrap_or_else(|_| Err("the third vote did not answer in time".to_owned()))
+        .unwrap_or_else(|_| Err("the tiebreaker did not respond in time".to_owned()))
 }
 
-fn unreachable<R: AsyncRuntime>(why: &str) -> RPCError<Types<R>> {
-    RPCError::Unreachable(Unreachable::from_string(why))
+fn unreachable<R: AsyncRuntime>(reason: &str) -> RPCError<Types<R>> {
+    RPCError::Unreachable(Unreachable::from_string(reason))
 }
 
 impl<R: AsyncRuntime> Engine<R> {
-    /// Reads the record of the third vote. It is well if that succeeds: then it can vote.
+    /// Checks that the tiebreaker can vote by reading and validating its record.
     ///
     /// # Errors
-    /// Why it cannot.
-    pub async fn check_vote_place(&self, place: &VotePlace, within: Duration) -> Result<(), String> {
-        in_time::<R, _>(within, self.0.peers.places.read(place, within)).await.map(drop)
+    /// The reason why the tiebreaker cannot vote.
+    pub async fn check_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), String> {
+        in_time::<R, _>(timeout, self.0.peers.places.read(place, timeout)).await.map(drop)
     }
 
-    /// Raises the number of the record, by which an old copy is known. Returns it, for the database.
+    /// Increments the record's sequence number, by which a stale copy is detected. Returns the new number, which the
+    /// caller stores in the cluster database.
     ///
     /// # Errors
-    /// Why the record was not changed.
-    pub async fn raise_vote_number(&self, place: &VotePlace, within: Duration) -> Result<u64, String> {
+    /// The reason why the record could not be updated.
+    pub async fn raise_vote_number(&self, place: &VotePlace, timeout: Duration) -> Result<u64, String> {
         let raise = |record: &VoteRecord| Ok::<_, ()>(record.numbered_after(place.number));
-        let raised = in_time::<R, _>(within, self.0.peers.places.change(place, within, raise)).await?;
+        let raised = in_time::<R, _>(timeout, self.0.peers.places.change(place, timeout, raise)).await?;
         Ok(raised.map_or(place.number, |record| record.number))
     }
 
-    /// Ends the vote of a place for good: no node that knows its record gets its vote again.
+    /// Permanently disables the tiebreaker, so that no node that expects the current record can obtain its vote again.
     ///
     /// # Errors
-    /// Why the record was not changed.
-    pub async fn retire_vote_place(&self, place: &VotePlace, within: Duration) -> Result<(), String> {
+    /// The reason why the record could not be updated.
+    pub async fn retire_vote_place(&self, place: &VotePlace, timeout: Duration) -> Result<(), String> {
         let retire = |record: &VoteRecord| Ok::<_, ()>(record.retired());
-        in_time::<R, _>(within, self.0.peers.places.change(place, within, retire)).await.map(drop)
+        in_time::<R, _>(timeout, self.0.peers.places.change(place, timeout, retire)).await.map(drop)
     }
 }

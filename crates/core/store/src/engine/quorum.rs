@@ -1,13 +1,13 @@
-//! Tracks when there was a quorum last.
+//! Tracks when the cluster last had a quorum.
 //!
-//! A leader knows: it counts whose answers it has. A follower knows only that it hears a leader,
-//! and a leader that has lost its quorum may still be heard by a minority. So every append says how
-//! old its leader's quorum is, and everybody can say the same of the cluster.
+//! The leader knows this from the responses that it receives. A follower knows only that it receives messages from a
+//! leader, and a leader that has lost its quorum can still reach a minority. Every append request therefore carries the
+//! age of the leader's quorum, so that all nodes can report it.
 //!
-//! The same knowledge lets a leader fall silent that has lost its quorum, in turns of silence and
-//! trying: whoever goes on hearing it would believe in it for ever and help nobody else to be elected.
-//! A leader that never had a quorum is silenced from its first message on, and one whose machine stood
-//! still from when it woke (`stall.rs`).
+//! A leader that has lost its quorum alternates between periods of silence and periods of sending. Otherwise, followers
+//! that still receive its messages would follow it indefinitely and never vote for another candidate. For a leader that
+//! never had a quorum, the time is measured from its first message. After a stall of the machine, it is measured from
+//! the end of the stall (`stall.rs`).
 
 use super::settings::EngineSettings;
 use super::stall::Stalls;
@@ -22,31 +22,31 @@ use std::time::Duration;
 
 type Metrics<R> = WatchReceiverOf<Types<R>, RaftMetrics<Types<R>>>;
 
-/// Why no vote is asked for, and none promised.
-pub(crate) const HOLDS_ELECTIONS: &str = "this node stood still, and waits for its leader first";
+/// The reason for which a node refuses to request or grant a pre-vote after a stall.
+pub(crate) const HOLDS_ELECTIONS: &str = "this node has just stalled and is waiting for its leader";
 
-/// This node's knowledge of the cluster's quorum.
+/// This node's view of the cluster's quorum.
 pub(crate) struct Quorum<R: AsyncRuntime> {
-    /// openraft's figures, once it runs.
+    /// openraft's metrics. Set once openraft has started.
     metrics: OnceLock<Metrics<R>>,
     heartbeat: Duration,
-    /// How long a leader may act on an old quorum.
+    /// How long a leader may rely on its latest quorum.
     lease: Duration,
-    /// How long a turn of silence, or of trying, lasts.
+    /// The length of each period of silence, and of each period of sending, after quorum loss.
     turn: Duration,
     heard: Mutex<Option<Heard<R>>>,
-    /// A term in which this node leads and has had no quorum yet, and its first message there.
+    /// A term in which this node is the leader but has had no quorum yet, and the time of its first message.
     without: Mutex<Option<(u64, InstantOf<Types<R>>)>>,
-    /// The first entry that is not committed, and since when it has been that.
+    /// The index of the first uncommitted entry, and the time at which it was first observed as such.
     uncommitted: Mutex<Option<(u64, InstantOf<Types<R>>)>>,
     stalls: Arc<Stalls<R>>,
 }
 
-/// The last message of a leader.
+/// The most recent message from a leader.
 struct Heard<R: AsyncRuntime> {
     leader: NodeId,
     at: InstantOf<Types<R>>,
-    /// When the leader's quorum was; absent where a new leader had none yet.
+    /// The time of the leader's latest quorum, or `None` if a new leader has not had one yet.
     quorum_at: Option<InstantOf<Types<R>>>,
 }
 
@@ -65,80 +65,80 @@ impl<R: AsyncRuntime> Quorum<R> {
         })
     }
 
-    /// openraft runs.
+    /// Attaches openraft's metrics once openraft has started.
     pub(crate) fn runs(&self, metrics: Metrics<R>) {
-        // It starts once.
+        // openraft starts only once, so the cell is empty.
         let _ = self.metrics.set(metrics);
     }
 
-    /// Whether a member has a vote, also while the voters are being changed.
+    /// Returns whether `member` is a voter. During joint consensus, membership in either set counts.
     pub(crate) fn votes(&self, member: NodeId) -> bool {
         let metrics = self.metrics.get();
-        // Before openraft runs, nobody is known to be a learner.
-        metrics.is_none_or(|it| it.borrow_watched().membership_config.voter_ids().any(|id| id == member))
+        // Until openraft has started, no member is known to be a learner.
+        metrics.is_none_or(|metrics| metrics.borrow_watched().membership_config.voter_ids().any(|id| id == member))
     }
 
-    /// As the leader: whether the vote of a member that runs no code is needed. Not while the others that answer are a
-    /// majority without it, and commit what is written.
+    /// Returns whether this leader needs the vote of the passive tiebreaker `place`. It does not while the other
+    /// responsive voters form a majority without it and entries are being committed.
     pub(crate) fn needs(&self, place: NodeId) -> bool {
         let Some(metrics) = self.metrics.get() else { return false };
         let metrics = metrics.borrow_watched();
-        let missed = self.heartbeat * 2;
-        let answered = |id: &NodeId| metrics.heartbeat.as_ref()?.get(id)?.as_ref().map(|at| at.elapsed());
-        let answers = |id: &NodeId| *id == metrics.id || answered(id).is_some_and(|ago| ago <= missed);
+        let response_timeout = self.heartbeat * 2;
+        let response_age = |id: &NodeId| metrics.heartbeat.as_ref()?.get(id)?.as_ref().map(|at| at.elapsed());
+        let is_responding = |id: &NodeId| *id == metrics.id || response_age(id).is_some_and(|ago| ago <= response_timeout);
         let sets = metrics.membership_config.membership().get_joint_config();
-        let mut with_it = sets.iter().filter(|set| set.contains(&place)).peekable();
-        let is_voter = with_it.peek().is_some();
+        let mut sets_with_place = sets.iter().filter(|set| set.contains(&place)).peekable();
+        let is_voter = sets_with_place.peek().is_some();
         let lacks_majority = |set: &BTreeSet<NodeId>| {
-            set.iter().filter(|id| **id != place && answers(id)).count() * 2 <= set.len()
+            set.iter().filter(|id| **id != place && is_responding(id)).count() * 2 <= set.len()
         };
-        let is_stuck = self.uncommitted_for(&metrics).is_some_and(|time| time > missed);
-        is_voter && (with_it.any(lacks_majority) || is_stuck)
+        let is_stuck = self.uncommitted_for(&metrics).is_some_and(|time| time > response_timeout);
+        is_voter && (sets_with_place.any(lacks_majority) || is_stuck)
     }
 
-    /// For how long the same entry has waited to be committed.
+    /// Returns how long the same entry has been the first uncommitted one, or `None` if all entries are committed.
     fn uncommitted_for(&self, metrics: &RaftMetrics<Types<R>>) -> Option<Duration> {
-        let mut known = self.uncommitted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uncommitted = self.uncommitted.lock().unwrap_or_else(PoisonError::into_inner);
         let first = metrics.cluster_committed.map_or(0, |committed| committed.index + 1);
         if metrics.last_log_index.is_none_or(|last| last < first) {
-            *known = None;
+            *uncommitted = None;
             return None;
         }
-        let since = known.take().filter(|(index, _)| *index == first);
+        let since = uncommitted.take().filter(|(index, _)| *index == first);
         let since = since.unwrap_or_else(|| (first, <InstantOf<Types<R>> as Instant>::now()));
-        Some(known.insert(since).1.elapsed())
+        Some(uncommitted.insert(since).1.elapsed())
     }
 
-    /// As a follower: whether a leader was heard so lately that it may be about to go on without this node.
+    /// Returns whether this follower heard from a leader so recently that the leader may yet continue without it.
     pub(crate) fn has_heard_lately(&self) -> bool {
         let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         heard.as_ref().is_some_and(|heard| heard.at.elapsed() < self.lease * 2)
     }
 
-    /// As the leader: how long ago the request was sent that a majority has acknowledged last.
+    /// Returns, on the leader, the time since the latest request that a majority has acknowledged was sent.
     pub(crate) fn age_as_leader(&self) -> Option<Duration> {
         age_of(&self.metrics.get()?.borrow_watched())
     }
 
-    /// Before the leader of `term`, this node, sends a message: whether it has lost its quorum, and it is
-    /// a turn of silence.
+    /// Returns whether this node, as the leader of `term`, has lost its quorum and is in a period of silence. Called
+    /// before each message is sent.
     pub(crate) fn is_silent(&self, term: u64) -> bool {
         let age = self.age_without(self.age_as_leader(), term);
         let awake = self.stalls.woke_ago().map_or(age, |ago| ago.min(age));
-        let lost = awake.checked_sub(self.lease);
-        lost.is_some_and(|lost| (lost.as_millis() / self.turn.as_millis().max(1)).is_multiple_of(2))
+        let since_loss = awake.checked_sub(self.lease);
+        since_loss.is_some_and(|time| (time.as_millis() / self.turn.as_millis().max(1)).is_multiple_of(2))
     }
 
-    /// Whether nobody is asked for a vote now, and none is promised: this node has just stood still.
+    /// Returns whether this node neither requests nor grants pre-votes, because it has just resumed from a stall.
     pub(crate) fn holds_elections(&self) -> bool {
         self.stalls.holds_elections()
     }
 
-    /// How old the quorum is; where there is none at all, since the leader of `term` sent a message first
-    /// without one.
+    /// Returns the quorum age `age`. If there has been no quorum, returns the time since the leader of `term` sent its
+    /// first message without one.
     fn age_without(&self, age: Option<Duration>, term: u64) -> Duration {
         let mut without = self.without.lock().unwrap_or_else(PoisonError::into_inner);
-        let since = without.take().filter(|(known, _)| *known == term);
+        let since = without.take().filter(|(recorded_term, _)| *recorded_term == term);
         match age {
             Some(age) => age,
             None => {
@@ -148,11 +148,11 @@ impl<R: AsyncRuntime> Quorum<R> {
         }
     }
 
-    /// A leader was heard, at `at`, and said how old its quorum was.
+    /// Records a message that arrived from `leader` at `at` and reported the quorum age `age`.
     pub(crate) fn hear(&self, leader: NodeId, at: InstantOf<Types<R>>, age: Option<Duration>) {
         let quorum_at = age.map(|age| at - age);
         let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-        // Messages overtake each other: the best news counts.
+        // Messages can be reordered, so keep the latest of each timestamp.
         *heard = Some(match heard.take() {
             Some(before) if before.leader == leader => {
                 Heard { leader, at: before.at.max(at), quorum_at: before.quorum_at.max(quorum_at) }
@@ -161,7 +161,7 @@ impl<R: AsyncRuntime> Quorum<R> {
         });
     }
 
-    /// As a follower of `leader`: how long ago it was heard, and how long ago it had a quorum.
+    /// Returns, on a follower of `leader`, the time since the leader's last message and the age of its quorum.
     pub(crate) fn ages_as_follower(&self, leader: Option<NodeId>) -> (Option<Duration>, Option<Duration>) {
         let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         match heard.as_ref().filter(|heard| Some(heard.leader) == leader) {
@@ -176,7 +176,7 @@ fn age_of<R: AsyncRuntime>(metrics: &RaftMetrics<Types<R>>) -> Option<Duration> 
         return None;
     }
     let mut voters = metrics.membership_config.voter_ids();
-    // Alone it needs nobody's answer.
+    // A sole voter is a quorum by itself.
     if voters.next() == Some(metrics.id) && voters.next().is_none() {
         return Some(Duration::ZERO);
     }

@@ -1,8 +1,8 @@
-//! A stored record: a checksum in front of a versioned JSON document.
+//! The format of a stored record: a checksum followed by a versioned JSON document.
 //!
-//! redb checks its pages when it recovers or is asked to, not whenever it reads one, and it cannot
-//! know that a value sits under the wrong key. So each record carries a checksum of its own, over
-//! its name too, and every reading checks it: a flipped bit is refused by name and never used.
+//! redb verifies its pages during recovery and on request, but not on every read, and it cannot detect a value that is
+//! stored under the wrong key. Each record therefore has its own checksum, which also covers the record's name and is
+//! verified on every read. A corrupt record is reported by name and never used.
 
 use blake3::Hasher;
 use model::stored::{UnreadableDocument, Versioned};
@@ -10,31 +10,32 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
 
-/// Bytes of the checksum. 128 bits of BLAKE3: an accident cannot forge it, and it is short beside
-/// the smallest record.
+/// The length of the checksum, in bytes. 128 bits of BLAKE3 rule out an accidental match, and add little to even the
+/// smallest record.
 const SUM_LEN: usize = 16;
 
-/// What a record is: its place in the file, in words.
+/// Identifies a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Name {
-    /// Whose file this is and how it is laid out.
+    /// The owner and the format version of the file.
     Marker,
-    /// The vote this node gave last.
+    /// This node's latest vote.
     Vote,
-    /// How far the log is known to be committed.
+    /// The commit pointer: the last entry that is known to be committed.
     Committed,
-    /// The last entry that a snapshot replaced.
+    /// The last entry that was purged after a snapshot covered it.
     Purged,
-    /// The state as of some entry.
+    /// The state as of one log entry.
     Snapshot,
-    /// The newest vote and entry that were acknowledged; not in the file, but beside it.
+    /// The latest acknowledged vote and entry. This record is stored outside the database file.
     Acknowledged,
-    /// An entry of the log.
+    /// The log entry with this index.
     Entry(u64),
 }
 
 impl Name {
-    /// Its key in the table of single records; an entry lives in the log's own table.
+    /// Returns the key in the table of singleton records. For log entries, which have their own table, it is used only
+    /// in the checksum.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Self::Marker => "marker",
@@ -57,7 +58,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// A record that may not be used.
+/// An error that makes a record unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("{name} {why}")]
 pub(crate) struct BadRecord {
@@ -65,7 +66,7 @@ pub(crate) struct BadRecord {
     pub(crate) why: RecordFault,
 }
 
-/// The fault of a record.
+/// The problem that was found in a record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecordFault {
     #[error("is missing")]
@@ -84,7 +85,7 @@ impl Name {
     }
 }
 
-/// The bytes to store `body` under `name`.
+/// Encodes `body` as the record `name`, with its checksum.
 pub(crate) fn seal<T: Serialize>(name: Name, body: &T) -> Vec<u8> {
     let document = Versioned::encode(body);
     let mut bytes = Vec::with_capacity(SUM_LEN + document.len());
@@ -93,7 +94,7 @@ pub(crate) fn seal<T: Serialize>(name: Name, body: &T) -> Vec<u8> {
     bytes
 }
 
-/// What was stored under `name`.
+/// Verifies the checksum of the record `name` and decodes its body.
 pub(crate) fn unseal<T: DeserializeOwned>(name: Name, bytes: &[u8]) -> Result<T, BadRecord> {
     let (found, document) = bytes.split_at_checked(SUM_LEN).ok_or_else(|| name.bad(RecordFault::Checksum))?;
     if found != sum(name, document) {
@@ -105,7 +106,7 @@ pub(crate) fn unseal<T: DeserializeOwned>(name: Name, bytes: &[u8]) -> Result<T,
 fn sum(name: Name, document: &[u8]) -> [u8; SUM_LEN] {
     let index = if let Name::Entry(index) = name { index } else { 0 };
     let mut hasher = Hasher::new();
-    // Fixed lengths in front, so that no two (name, document) pairs read alike.
+    // The length prefix and the fixed-width index ensure that distinct (name, document) pairs yield distinct inputs.
     hasher.update(&[name.key().len() as u8]).update(name.key().as_bytes());
     hasher.update(&index.to_be_bytes()).update(document);
     let mut out = [0; SUM_LEN];

@@ -1,12 +1,12 @@
-//! Changes and states as witnesses get them: encrypted with a key that only data nodes have.
+//! Seals (encrypts and authenticates) the commands and snapshots that are sent to witnesses.
 //!
-//! A witness stores every change and passes it on, and reads none of them. So a data node seals what it sends to anybody
-//! whom the database does not list as a data node, and unseals what it receives. Its own file holds everything readable,
-//! as before there were witnesses.
+//! A witness stores and forwards every change, but must not be able to read it. A data node therefore seals everything
+//! that it sends to a member that the database does not list as a data node, and unseals what it receives. Its own file
+//! contains plaintext, in the same format as in versions without witnesses.
 //!
-//! The key is derived from that of the cluster's authority, which every data node has and no witness gets. A nonce is the
-//! keyed hash of what is sealed, so nobody needs randomness, and two different texts never share one. What is sealed is
-//! bound to its place in the log: a witness cannot present an old change as a new one.
+//! The key is derived from the private key of the cluster CA, which every data node has and no witness receives. The
+//! nonce is a keyed hash of the log ID and the plaintext, so no randomness is needed and different plaintexts never
+//! share a nonce. The log ID is also the associated data, so a witness cannot replay an old change as a new one.
 
 use super::machine_store::AppliedState;
 use super::types::{Entry, LogId, Payload, SnapshotData, Types};
@@ -20,17 +20,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::{Arc, OnceLock};
 
-/// The protocol version that knows witnesses.
+/// The first protocol version that supports witnesses.
 const SINCE_VERSION: u32 = 2;
 
-/// Something could not be sealed or unsealed.
+/// An error that prevented sealing or unsealing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SealingError {
-    /// This node has not received the cluster's first change yet.
-    #[error("this node has no key yet for what is sealed")]
+    /// This node has not received the cluster's first entry, from which the key is derived.
+    #[error("this node does not have the key for encrypted witness data yet")]
     NoKey,
-    /// The text was changed, stands in another place of the log, or belongs to another cluster.
-    #[error("a sealed change or state does not open with this cluster's key")]
+    /// The ciphertext was modified, belongs to another log position, or belongs to another cluster.
+    #[error("an encrypted log entry or snapshot cannot be decrypted with this cluster's key")]
     Unreadable,
 }
 
@@ -39,23 +39,24 @@ struct Keys {
     nonces: [u8; 32],
 }
 
-/// The key, once it is known; clones share it. It never changes.
+/// The sealing keys, shared by all clones. They are set once and never change.
 #[derive(Clone, Default)]
 pub(crate) struct Sealing(Arc<OnceLock<Keys>>);
 
 impl Sealing {
-    /// Derives the key from the authority's, where a change or a state holds that.
-    fn learn(&self, authority_key: &str) {
+    /// Derives the keys from the private key of the cluster CA, unless they are already set. The context strings are
+    /// inputs to the derivation and must never change.
+    fn learn(&self, ca_key: &str) {
         self.0.get_or_init(|| {
-            let derive = |purpose| blake3::derive_key(purpose, authority_key.as_bytes());
+            let derive = |purpose| blake3::derive_key(purpose, ca_key.as_bytes());
             let cipher = derive("steadfast: changes and states in the files of witnesses");
             let cipher =
-                UnboundKey::new(&CHACHA20_POLY1305, &cipher).expect("the key has the cipher's length");
+                UnboundKey::new(&CHACHA20_POLY1305, &cipher).expect("the key length matches the cipher");
             Keys { cipher: LessSafeKey::new(cipher), nonces: derive("steadfast: nonces of what is sealed") }
         });
     }
 
-    /// Notes the key if `entry` founds the cluster.
+    /// Derives the keys if `entry` is the command that forms the cluster.
     pub(crate) fn learn_from_entry(&self, entry: &Entry) {
         if let Payload::Normal(proposal) = &entry.payload
             && let Command::Form { cluster, .. } = &proposal.command
@@ -64,7 +65,7 @@ impl Sealing {
         }
     }
 
-    /// Notes the key if `state` holds it.
+    /// Derives the keys if `state` contains the key of the cluster CA.
     pub(crate) fn learn_from_state(&self, state: &ClusterState) {
         if let Some(cluster) = &state.cluster {
             self.learn(cluster.ca_key.expose_secret());
@@ -75,28 +76,28 @@ impl Sealing {
         self.0.get().ok_or(SealingError::NoKey)
     }
 
-    /// Seals the changes among `entries`; the engine's own entries stay as they are.
+    /// Seals the commands in `entries`. Blank and membership entries remain in plaintext.
     pub(crate) fn seal_entries(&self, entries: &mut [Entry]) -> Result<(), SealingError> {
         let keys = self.keys()?;
-        for (place, command) in commands(entries) {
+        for (log_id, command) in commands(entries) {
             if !matches!(command, Command::Sealed { .. }) {
-                *command = Command::Sealed { contents: keys.seal(Some(place), command) };
+                *command = Command::Sealed { contents: keys.seal(Some(log_id), command) };
             }
         }
         Ok(())
     }
 
-    /// Unseals the changes among `entries`.
+    /// Unseals the commands in `entries`.
     pub(crate) fn unseal_entries(&self, entries: &mut [Entry]) -> Result<(), SealingError> {
-        for (place, command) in commands(entries) {
+        for (log_id, command) in commands(entries) {
             if let Command::Sealed { contents } = command {
-                *command = self.keys()?.unseal(Some(place), contents)?;
+                *command = self.keys()?.unseal(Some(log_id), contents)?;
             }
         }
         Ok(())
     }
 
-    /// A state as of `last`, sealed.
+    /// Seals a state whose last applied entry is `last`. A state that is already sealed is returned unchanged.
     pub(crate) fn seal_state(
         &self,
         last: Option<LogId>,
@@ -109,7 +110,7 @@ impl Sealing {
         Ok(Arc::new(ClusterState { sealed, ..ClusterState::default() }))
     }
 
-    /// The state as of `last` that is in `state`, if that is sealed.
+    /// Unseals a state whose last applied entry is `last`. A state that is not sealed is returned unchanged.
     pub(crate) fn unseal_state(
         &self,
         last: Option<LogId>,
@@ -122,65 +123,65 @@ impl Sealing {
     }
 }
 
-/// The changes among `entries`, each with its place in the log.
+/// Iterates over the commands in `entries`, with their log IDs.
 fn commands(entries: &mut [Entry]) -> impl Iterator<Item = (LogId, &mut Command)> {
     entries.iter_mut().filter_map(|entry| {
-        let place = entry.log_id();
+        let log_id = entry.log_id();
         let Payload::Normal(proposal) = &mut entry.payload else { return None };
-        Some((place, &mut proposal.command))
+        Some((log_id, &mut proposal.command))
     })
 }
 
 impl Keys {
-    fn seal<T: Serialize>(&self, place: Option<LogId>, value: &T) -> String {
-        let mut bytes = serde_json::to_vec(value).expect("stored types are JSON");
-        let place = place_bytes(place);
+    fn seal<T: Serialize>(&self, log_id: Option<LogId>, value: &T) -> String {
+        let mut bytes = serde_json::to_vec(value).expect("stored types serialize to JSON");
+        let log_id = place_bytes(log_id);
         let mut hash = blake3::Hasher::new_keyed(&self.nonces);
         let mut nonce = [0; ring::aead::NONCE_LEN];
-        hash.update(&place).update(&bytes).finalize_xof().fill(&mut nonce);
+        hash.update(&log_id).update(&bytes).finalize_xof().fill(&mut nonce);
         self.cipher
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(place), &mut bytes)
-            .expect("a text of the cluster database is shorter than 256 GiB");
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(log_id), &mut bytes)
+            .expect("a command or snapshot is smaller than 256 GiB");
         let mut sealed = nonce.to_vec();
         sealed.append(&mut bytes);
         base64::Engine::encode(&base64::engine::general_purpose::STANDARD, sealed)
     }
 
-    fn unseal<T: DeserializeOwned>(&self, place: Option<LogId>, sealed: &str) -> Result<T, SealingError> {
+    fn unseal<T: DeserializeOwned>(&self, log_id: Option<LogId>, sealed: &str) -> Result<T, SealingError> {
         let unreadable = SealingError::Unreadable;
         let sealed = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, sealed)
             .map_err(|_| unreadable)?;
         let (nonce, text) = sealed.split_at_checked(ring::aead::NONCE_LEN).ok_or(unreadable)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| unreadable)?;
         let mut text = text.to_vec();
-        let opened = self.cipher.open_in_place(nonce, Aad::from(place_bytes(place)), &mut text);
+        let opened = self.cipher.open_in_place(nonce, Aad::from(place_bytes(log_id)), &mut text);
         serde_json::from_slice(opened.map_err(|_| unreadable)?).map_err(|_| unreadable)
     }
 }
 
-fn place_bytes(place: Option<LogId>) -> [u8; 17] {
+fn place_bytes(log_id: Option<LogId>) -> [u8; 17] {
     let mut bytes = [0; 17];
-    if let Some(place) = place {
+    if let Some(log_id) = log_id {
         bytes[0] = 1;
-        bytes[1..9].copy_from_slice(&place.leader_id.term.to_be_bytes());
-        bytes[9..].copy_from_slice(&place.index.to_be_bytes());
+        bytes[1..9].copy_from_slice(&log_id.leader_id.term.to_be_bytes());
+        bytes[9..].copy_from_slice(&log_id.index.to_be_bytes());
     }
     bytes
 }
 
-/// Decides for whom a node seals what it sends.
+/// Determines which peers receive sealed data.
 pub(crate) struct Audience<R: AsyncRuntime> {
     pub(crate) sealing: Sealing,
-    /// Whether this node is a witness itself, and passes on what it has as it is.
+    /// Whether this node is itself a witness, which forwards its data unchanged.
     pub(crate) is_witness: bool,
     pub(crate) states: WatchReceiverOf<Types<R>, AppliedState>,
 }
 
 impl<R: AsyncRuntime> Audience<R> {
-    /// Whether `target` gets everything sealed. One that this node does not know yet does: it may be a witness.
+    /// Returns whether data for `target` must be sealed. This includes an unknown target, because it may be a witness.
     pub(crate) fn is_sealed_for(&self, target: NodeId) -> bool {
-        let known = self.states.borrow_watched();
-        !self.is_witness && known.state.speaks(SINCE_VERSION) && !known.state.nodes.contains_key(&target)
+        let applied = self.states.borrow_watched();
+        !self.is_witness && applied.state.speaks(SINCE_VERSION) && !applied.state.nodes.contains_key(&target)
     }
 }
 

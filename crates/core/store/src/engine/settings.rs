@@ -1,85 +1,83 @@
-//! openraft's settings, each with its reason.
+//! openraft's configuration, with the rationale for each setting.
 
 use openraft::{Config, ConfigError, SnapshotPolicy, StepDownPolicy};
 use std::time::Duration;
 
-/// What differs between profiles and simulations. Everything else is fixed below.
+/// The settings that vary between profiles and simulations. All other openraft settings are fixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EngineSettings {
-    /// How often the leader says that it is there. Also the deadline of one append, so a
-    /// connection must not have to be made anew within it.
+    /// The leader's heartbeat interval. It is also the timeout of one append request, which leaves no time to establish
+    /// a new connection.
     pub heartbeat: Duration,
-    /// The shortest time after which a follower that hears nothing asks for votes.
+    /// The minimum election timeout: the time without a leader's message after which a follower requests votes.
     pub election_min: Duration,
-    /// The longest. It is the leader's lease too: a follower helps nobody to depose a leader that
-    /// it heard within it, so a failover takes up to this plus one election time.
+    /// The maximum election timeout. It is also the leader lease: a follower denies votes for this long after a message
+    /// from its leader, so replacing a leader takes up to this time plus one election timeout.
     pub election_max: Duration,
-    /// A snapshot is taken after so many entries.
+    /// The number of entries after which a snapshot is taken.
     pub snapshot_every: u64,
-    /// So many entries stay in the log behind a snapshot, for peers that were away briefly.
+    /// The number of entries that are retained after a snapshot covers them, for peers that were briefly unreachable.
     pub log_kept: u64,
 }
 
 impl EngineSettings {
-    /// These timers, and snapshots for a small database that changes rarely: 1,000 entries are
-    /// replayed in some milliseconds at a start and take up about a megabyte; a peer that missed
-    /// up to 200 changes catches up from the log, and gets the whole state otherwise, which is
-    /// hardly longer.
+    /// Returns settings with these timers and a snapshot policy for a small, rarely changing database. 1,000 entries
+    /// occupy about one megabyte and are replayed in a few milliseconds at startup. A peer that has missed up to 200
+    /// entries catches up from the log; otherwise it receives a snapshot, which is not much larger.
     #[must_use]
     pub fn with_timers(heartbeat: Duration, election_min: Duration, election_max: Duration) -> Self {
         Self { heartbeat, election_min, election_max, snapshot_every: 1_000, log_kept: 200 }
     }
 
-    /// A leader that lost its quorum falls silent for so long, so that followers who still hear it
-    /// (a cut in one direction, a minority) notice, and may elect another; then it tries for as long.
-    /// Two leases would be just enough for one election in which nobody is in anybody's way. Three
-    /// leave room for a second.
+    /// Returns how long a leader that has lost its quorum stays silent; it then sends for the same time. The silence
+    /// lets followers that still receive its messages (in an asymmetric partition or a minority) time out and elect
+    /// another leader. Two leader leases would just suffice for one uncontested election. Three allow for a second.
     pub(crate) fn quorum_loss_turn(&self) -> Duration {
         self.election_max * 3
     }
 
-    /// `elects`: whether the node asks for votes before it is told to.
+    /// Builds openraft's configuration. If `elects` is `false`, the node does not campaign until elections are enabled.
     pub(crate) fn config(&self, elects: bool) -> Result<Config, ConfigError> {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let heartbeat = ms(self.heartbeat);
         let lease = ms(self.election_max);
         let mut config = Config {
             heartbeat_interval: heartbeat,
-            // Every heartbeat is sent, also under load: an acknowledged one renews the lease.
+            // Send every heartbeat, even under load, because an acknowledged heartbeat renews the lease.
             heartbeat_min_interval: None,
             election_timeout_min: ms(self.election_min),
             election_timeout_max: lease,
-            // A node that cannot win (cut off, behind) does not raise the term and so does not
-            // depose a leader when it comes back.
+            // A node that cannot win (because it is partitioned or behind) does not increment the term, and therefore
+            // does not depose the leader when it returns.
             enable_pre_vote: Some(true),
             enable_elect: elects,
-            // A restarted leader asks for votes again: what it remembers may be out of date.
+            // A restarted leader must be elected again, because its stored state may be out of date.
             enable_leader_restore: Some(false),
-            // A follower whose disk went back by a transaction that it had reported is sent the
-            // missing entries at once. Left alone, as is the default, it would follow nobody in
-            // silence, and the entries would stay on one disk less than was promised.
+            // Immediately resend the entries of a follower whose disk has lost an acknowledged transaction. By default,
+            // that follower would silently stop replicating, and the entries would be on one disk fewer than was
+            // guaranteed.
             allow_log_reversion: Some(true),
-            // A leader that lost its quorum is silenced where all of its messages pass (`quorum.rs`):
-            // openraft holds back its heartbeats alone, and also after its machine stood still.
+            // `quorum.rs` silences all messages of a leader that has lost its quorum. openraft's own mechanism
+            // suppresses only heartbeats, and is also triggered by a stall of the machine.
             quorum_loss_probe_interval: None,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             max_in_snapshot_log_to_keep: self.log_kept,
-            // Whole batches: a purge is a write like any other.
+            // Purge in batches, because each purge is a disk write.
             purge_batch_size: (self.log_kept / 4).max(1),
-            // When a learner counts as caught up. The default, 5,000, is more than our whole log.
+            // The lag at which a learner counts as caught up. The default of 5,000 exceeds the length of the whole log.
             replication_lag_threshold: 10,
-            // A peer that came back is noticed within a few heartbeats; retrying costs one packet.
+            // Detect a returning peer within a few heartbeats. A retry costs only one packet.
             backoff: format!("{heartbeat}ms {heartbeat}ms {heartbeat}ms"),
-            // For the longest snapshot over the slowest link; a shorter one has a shorter deadline
+            // Sufficient for the largest snapshot over the slowest link. Smaller snapshots get a shorter timeout
             // (`network.rs`).
             install_snapshot_timeout: 70_000,
-            // An evicted leader lets its last answers out before it hands over.
+            // Give an evicted leader time to send its last responses before it steps down.
             removed_leader_step_down: StepDownPolicy::After(heartbeat),
             ..Config::default()
         }
         .validate()?;
-        // openraft sends at the first look after this interval. A little less than a whole one, so that
-        // a look which comes a little early after one that was late is not for nothing.
+        // openraft sends a heartbeat at the first tick after this interval. Shorten it by 10%, so that a slightly early
+        // tick that follows a late one still sends a heartbeat.
         config.heartbeat_interval -= config.heartbeat_interval / 10;
         Ok(config)
     }

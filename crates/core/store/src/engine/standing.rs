@@ -1,4 +1,4 @@
-//! The state of this node's replication, for `status` and for the daemon's decisions.
+//! The replication status of this node, for `steadfast status` and for the daemon's decisions.
 
 use super::acknowledged::Acknowledged;
 use super::failure::Failure;
@@ -9,124 +9,122 @@ use openraft::{Instant as _, RaftMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node's part in replication.
+/// The Raft role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Takes writes, while it has a quorum.
+    /// Accepts writes while it has a quorum.
     Leader,
-    /// Asks for votes.
+    /// Requests votes.
     Candidate,
-    /// Votes and follows.
+    /// Replicates the log and votes.
     Follower,
-    /// Follows without a vote; also a node that belongs to no cluster yet.
+    /// Replicates the log without voting. Also the role of a node that does not belong to a cluster yet.
     Learner,
-    /// Does nothing any more; see [`Standing::stopped`].
+    /// The engine has stopped; see [`RaftStatus::stopped`].
     Stopped,
 }
 
-/// The reasons for which an engine has stopped.
+/// The reason why an engine has stopped.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Stopped {
-    /// It was shut down.
-    #[error("it was shut down")]
+    /// The engine was shut down.
+    #[error("the engine was shut down")]
     Shutdown,
-    /// Its disk failed. Once the cause is gone, drop the engine and start a new one on its file.
-    #[error("its disk failed: {0}")]
+    /// The storage failed. Once the cause is fixed, drop the engine and start a new one on the same file.
+    #[error("{0}")]
     Storage(Failure),
-    /// A leader has other entries in the place of committed ones. This node has to join anew.
-    #[error("it has changes that the cluster has lost")]
+    /// A leader has different entries at indexes that are committed on this node. The node must rejoin the cluster.
+    #[error("the local log contains committed changes that the cluster has lost")]
     Diverged,
     /// An internal check failed.
     #[error("an internal check failed: {0}")]
     Internal(String),
 }
 
-/// The replication state of a node.
+/// The replication status of a node.
 #[derive(Debug, Clone)]
 pub struct Standing {
     /// This node.
     pub node: NodeId,
-    /// Its part. Never take `Leader` alone for authority: a leader that is cut off is one too.
-    /// Ask [`Standing::quorum_within`].
+    /// The node's role. `Leader` alone never implies authority, because a partitioned leader keeps that role. Check
+    /// [`RaftStatus::has_quorum_within`] as well.
     pub role: Role,
     /// The election term.
     pub term: u64,
-    /// Who leads, as far as this node knows.
+    /// The current leader, if known.
     pub leader: Option<NodeId>,
-    /// How long ago there was a quorum: a leader knows when it sent the request that a majority has
-    /// acknowledged last, the others have heard it from the leader.
+    /// The age of the latest quorum. The leader measures it from the send time of the latest request that a majority
+    /// has acknowledged, and reports it to the other nodes.
     pub quorum_age: Option<Duration>,
-    /// Follower and learner only: how long ago `leader` was heard.
+    /// On a follower or learner, the time since the last message from `leader`.
     pub leader_age: Option<Duration>,
-    /// Index of the newest entry in the log.
+    /// The index of the last entry in the log.
     pub last_log: Option<u64>,
-    /// Index of the newest entry that is applied.
+    /// The index of the last applied entry.
     pub applied: Option<u64>,
-    /// Who votes. While a change is under way, everybody who votes in either set.
+    /// The voters. During joint consensus, this is the union of both sets.
     pub voters: BTreeSet<NodeId>,
-    /// Who follows without a vote.
+    /// The learners.
     pub learners: BTreeSet<NodeId>,
-    /// Whether a change of voters or learners is not complete yet. One that was cut off is
-    /// completed by asking for it again.
+    /// Whether a membership change is incomplete. An interrupted change is completed by requesting it again.
     pub changing: bool,
-    /// Leader only: what it knows of the others.
+    /// On the leader, the replication status of each peer.
     pub peers: BTreeMap<NodeId, PeerStanding>,
-    /// The entries that this node has acknowledged and does not have any more: its file went back. It elects only a
-    /// node that has them, until a leader has sent them.
+    /// The entries that this node has acknowledged but lost in a rollback of its file. Until a leader has resent them,
+    /// the node votes only for candidates that have them.
     pub lost: Option<Lost>,
-    /// Why it stopped, if it has.
+    /// The reason why the engine has stopped, if it has.
     pub stopped: Option<Stopped>,
 }
 
-/// Entries that a node has acknowledged and lost: its database was restored from a backup, or its disk did not keep what
-/// it had reported as written.
+/// Entries that a node has acknowledged and then lost, because its database was restored from a backup or its disk
+/// lost a write that it had reported as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lost {
-    /// The newest of them.
+    /// The index of the last lost entry.
     pub acknowledged: u64,
 }
 
-/// A leader's knowledge of a peer.
+/// The leader's view of one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerStanding {
-    /// The newest entry that is known to be on the peer's disk.
+    /// The index of the last entry that is known to be durable on the peer.
     pub matched: Option<u64>,
-    /// How long ago the request was sent that the peer has answered last.
+    /// The time since the latest request that the peer has responded to was sent.
     pub answered_age: Option<Duration>,
-    /// The entries that the peer acknowledged to this leader, and was found to lack later. They were sent again.
+    /// The entries that the peer acknowledged to this leader and was later found to lack. They have been resent.
     pub lost: Option<Lost>,
 }
 
 impl Standing {
-    /// Whether there was a quorum within `age`, on the word of this node or of its leader. The time
-    /// that the leader's word was under way (at most a heartbeat) is not counted.
+    /// Returns whether the cluster had a quorum within the last `age`, according to this node or its leader. The
+    /// transit time of the leader's message (at most one heartbeat interval) is not included.
     #[must_use]
     pub fn quorum_within(&self, age: Duration) -> bool {
         self.stopped.is_none() && self.quorum_age.is_some_and(|seen| seen <= age)
     }
 
-    /// Leader only: whether a learner has nearly all of the log, so that making it a voter stalls
-    /// nobody.
+    /// Returns, on the leader, whether `learner` has nearly the whole log, so that promoting it does not stall commits.
     #[must_use]
     pub fn caught_up(&self, learner: NodeId) -> bool {
-        /// Entries that may be under way.
+        /// The number of entries that may still be in flight.
         const LAG_MAX: u64 = 10;
         let matched = self.peers.get(&learner).and_then(|peer| peer.matched);
         matched.is_some_and(|matched| matched + LAG_MAX >= self.last_log.unwrap_or(0))
     }
 }
 
-/// How each follower of a leader stands.
+/// Returns, on the leader, the replication status of each peer.
 pub(super) fn peers<R: AsyncRuntime>(
     metrics: &RaftMetrics<Types<R>>,
     acknowledged: &Acknowledged,
 ) -> BTreeMap<NodeId, PeerStanding> {
-    let answered = metrics.heartbeat.as_ref();
+    let heartbeats = metrics.heartbeat.as_ref();
     let replicated = metrics.replication.iter().flatten();
     replicated
         .filter(|(node, _)| **node != metrics.id)
         .map(|(node, matched)| {
-            let at = answered.and_then(|all| all.get(node).copied().flatten());
+            let at = heartbeats.and_then(|all| all.get(node).copied().flatten());
             let peer = PeerStanding {
                 matched: matched.map(|id| id.index),
                 answered_age: at.map(|at| at.elapsed()),

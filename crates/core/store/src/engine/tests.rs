@@ -1,7 +1,7 @@
-//! Tests of the engine on the daemon's runtime, with real files. Its behaviour in a cluster, under
-//! faults, is tested in the `sim` crate.
+//! Tests of the engine on the daemon's runtime, with real files. The `sim` crate tests its behaviour in a cluster and
+//! under faults.
 
-#![allow(clippy::disallowed_methods, reason = "real files, and disks that take their time")]
+#![allow(clippy::disallowed_methods, reason = "these tests use real files and simulate slow disks")]
 
 mod damage;
 mod failing_disk;

@@ -9,14 +9,14 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// openraft's type configuration, over any runtime `R`. A type alone: it has no values of use.
+/// openraft's type configuration for the runtime `R`. This is a marker type without data.
 pub(crate) struct Types<R>(PhantomData<fn() -> R>);
 
 impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type D = Proposal;
     type R = Outcome;
     type NodeId = NodeId;
-    // Where a node lives changes without its number changing, and is in the replicated state.
+    // A node's addresses can change while its ID stays the same, so they are kept in the replicated state instead.
     type Node = ();
     type Term = u64;
     type LeaderId = LeaderId;
@@ -35,9 +35,9 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type ErrorSource = impls::BoxedErrorSource;
 }
 
-/// Standard Raft: at most one leader in a term. openraft's default lets a node replace the leader
-/// of a term by one of the same term with a higher id; then "the leader of term 7" names nobody,
-/// and neither a lease nor a log entry could be told apart by its term.
+/// The leader ID of standard Raft, which allows at most one leader per term. openraft's default lets a node with a
+/// higher ID replace the leader within the same term. A term would then not identify a leader, and neither leases nor
+/// log entries could be distinguished by their term.
 pub(crate) type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
 pub(crate) type CommittedLeaderId = leader_id_std::CommittedLeaderId<u64>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
@@ -46,11 +46,11 @@ pub(crate) type Payload = EntryPayload<Proposal, NodeId, ()>;
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId, ()>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, ()>;
-/// A snapshot is the state itself: it is small, so it is kept and sent whole.
+/// A snapshot is the state itself, which is small enough to be stored and sent in one piece.
 pub(crate) type SnapshotData = Arc<model::stored::ClusterState>;
 pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, NodeId, (), SnapshotData>;
 
-// Written out, because a derive would ask the same of `R`.
+// The following traits are implemented manually, because a derive would require them of `R` as well.
 impl<R> fmt::Debug for Types<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Types")

@@ -1,4 +1,4 @@
-//! Reading a whole database before it is trusted.
+//! Verifies the complete contents of a database file before it is used.
 
 use super::log::Log;
 use super::open::{Loaded, Marker, OpenError, builder, damaged, guarded, tables};
@@ -15,27 +15,27 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What every redb file begins with.
+/// The magic number at the start of every redb file.
 const MAGIC: [u8; 9] = *b"redb\x1a\x0a\xa9\x0d\x0a";
 
-/// The newest format that this software reads.
+/// The highest file format version that this software supports.
 const NEWEST_FORMAT: u32 = PROTOCOL.max;
 
-/// A snapshot as it is stored: the state, and which entries are in it.
+/// The stored form of a snapshot: the state, and the metadata of the entries that it covers.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredSnapshot<S> {
     pub(super) meta: SnapshotMeta,
     pub(super) state: S,
 }
 
-/// Checks everything in the bytes of a database file.
+/// Verifies the bytes of a database file, using an in-memory copy, and returns its contents.
 pub(super) fn verify(bytes: &[u8], node: NodeId, label: &str) -> Result<Loaded, OpenError> {
     let head = &bytes[..bytes.len().min(MAGIC.len())];
     if head.is_empty() {
-        return Err(damaged(label, "it is empty"));
+        return Err(damaged(label, "the file is empty"));
     }
     if !MAGIC.starts_with(head) {
-        let what = "it does not begin like a redb file".to_owned();
+        let what = "it has no redb file header".to_owned();
         return Err(OpenError::Foreign { file: label.to_owned(), what });
     }
     let database = guarded(label, || {
@@ -48,8 +48,8 @@ pub(super) fn verify(bytes: &[u8], node: NodeId, label: &str) -> Result<Loaded, 
 }
 
 fn load(database: &Database, node: NodeId, label: &str) -> Result<Loaded, OpenError> {
-    let broken = |error: redb::Error| damaged(label, error);
-    let transaction = database.begin_read().map_err(|e| broken(e.into()))?;
+    let redb_error = |error: redb::Error| damaged(label, error);
+    let transaction = database.begin_read().map_err(|e| redb_error(e.into()))?;
     let single = match transaction.open_table(tables::SINGLE) {
         Ok(table) => table,
         Err(TableError::TableDoesNotExist(_)) => {
@@ -58,13 +58,13 @@ fn load(database: &Database, node: NodeId, label: &str) -> Result<Loaded, OpenEr
                 what: "it is a redb file of another application".to_owned(),
             });
         }
-        Err(error) => return Err(broken(error.into())),
+        Err(error) => return Err(redb_error(error.into())),
     };
-    let log = transaction.open_table(tables::LOG).map_err(|e| broken(e.into()))?;
-    let bad = |error| bad_record(label, error);
+    let log = transaction.open_table(tables::LOG).map_err(|e| redb_error(e.into()))?;
+    let record_error = |error| bad_record(label, error);
 
     let marker: Marker =
-        read(&single, Name::Marker, label)?.ok_or_else(|| bad(Name::Marker.bad(RecordFault::Missing)))?;
+        read(&single, Name::Marker, label)?.ok_or_else(|| record_error(Name::Marker.bad(RecordFault::Missing)))?;
     if marker.format > NEWEST_FORMAT {
         let (file, found) = (label.to_owned(), marker.format);
         return Err(OpenError::TooNew { file, found, supported: NEWEST_FORMAT });
@@ -85,14 +85,14 @@ fn load(database: &Database, node: NodeId, label: &str) -> Result<Loaded, OpenEr
         sealing.learn_from_state(state);
     }
     let covered = snapshot.as_ref().and_then(|(meta, _)| meta.last_log_id);
-    agree(last, purged, vote, committed, covered).map_err(bad)?;
-    let of_snapshot = || snapshot.iter().flat_map(|(meta, _)| meta.last_membership.voter_ids()).collect();
-    let voters = voters.unwrap_or_else(of_snapshot);
+    agree(last, purged, vote, committed, covered).map_err(record_error)?;
+    let snapshot_voters = || snapshot.iter().flat_map(|(meta, _)| meta.last_membership.voter_ids()).collect();
+    let voters = voters.unwrap_or_else(snapshot_voters);
     let log = Log { last, purged, vote, committed, ..Log::default() };
     Ok(Loaded { format: marker.format, log, snapshot, sealing, voters })
 }
 
-/// The last entry, and the voters that the log names last.
+/// Verifies every log entry. Returns the ID of the last entry, and the voters of the last membership entry, if any.
 fn read_log(
     log: &impl ReadableTable<u64, &'static [u8]>,
     purged: Option<LogId>,
@@ -126,25 +126,25 @@ fn read<T: DeserializeOwned>(
         .map_err(|error| bad_record(label, error))
 }
 
-/// The log has no hole, and terms never go back.
+/// Verifies that `entry` directly follows `before`: the log has no gaps, and terms never decrease.
 fn follows(before: Option<LogId>, entry: &Entry, name: Name) -> Result<(), BadRecord> {
     let expected = before.map_or(0, |before| before.index + 1);
     let id = entry.log_id();
     if name != Name::Entry(id.index) {
-        return Err(name.bad(RecordFault::Contradiction(format!("says that it is entry {}", id.index))));
+        return Err(name.bad(RecordFault::Contradiction(format!("contains the index {}", id.index))));
     }
     if id.index != expected {
         return Err(Name::Entry(expected).bad(RecordFault::Missing));
     }
     if before.is_some_and(|before| before.leader_id > id.leader_id) {
         return Err(
-            name.bad(RecordFault::Contradiction("is of an older term than the one before".to_owned()))
+            name.bad(RecordFault::Contradiction("has a lower term than the previous entry".to_owned()))
         );
     }
     Ok(())
 }
 
-/// The single records agree with the log and with each other.
+/// Verifies that the singleton records are consistent with the log and with each other.
 fn agree(
     last: Option<LogId>,
     purged: Option<LogId>,
@@ -153,14 +153,14 @@ fn agree(
     covered: Option<LogId>,
 ) -> Result<(), BadRecord> {
     if purged > covered {
-        let why = "says that entries were dropped which no snapshot holds";
+        let why = "refers to purged entries that no snapshot covers";
         return Err(Name::Purged.bad(RecordFault::Contradiction(why.to_owned())));
     }
     if committed > last.max(covered) {
         let why = "points past the end of the log";
         return Err(Name::Committed.bad(RecordFault::Contradiction(why.to_owned())));
     }
-    // A founder writes its first entry, of term 0, before its first vote.
+    // The node that forms the cluster writes its first entry, in term 0, before its first vote.
     if last.map_or(0, |last| last.leader_id.term) > vote.map_or(0, |vote| vote.leader_id.term) {
         let why = "is older than the newest log entry";
         return Err(Name::Vote.bad(RecordFault::Contradiction(why.to_owned())));

@@ -1,9 +1,8 @@
-//! A node that joins: admitted when it shows a token, confirmed when its join is complete.
+//! Joining: a node is admitted when it presents a token, and confirmed when its join is complete.
 //!
-//! Between the two the join may fail at any point, so an admission uses nothing up. Whoever comes
-//! with the same token, or under the same name, before a confirmation starts over and takes the
-//! unfinished admission's place. What is replaced gave out a certificate, which is refused from
-//! then on like an evicted member's.
+//! A join can fail at any point between these two steps, so admission does not consume the token or reserve the name.
+//! Before the confirmation, another request with the same token or the same name replaces the incomplete admission.
+//! The certificate that was issued for the replaced admission is rejected from then on, like that of an evicted member.
 
 use super::members::{address_is_free, common_protocol, retire};
 use super::{Accepted, Asked, Verdict};
@@ -11,24 +10,24 @@ use events::{NodeAdmitted, NodeJoined};
 use model::stored::{ClusterState, NewNode, NodeIntent, NodeMeans, NodeRecord, ReadinessRecord, Rejection};
 use model::{NodeId, TokenId};
 
-/// The part that a new member takes in the cluster.
+/// The kind of a new member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
-    /// It runs groups, and may vote.
+    /// A data node, which runs groups and can be a voter.
     Node,
-    /// It only votes.
+    /// A witness, which only votes.
     Witness,
 }
 
 pub(super) fn admit(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     token: TokenId,
     secret_hash: &str,
     node: &NewNode,
     part: Part,
 ) -> Verdict {
-    good_token(state, asked, token, secret_hash, node, part)?;
+    good_token(state, ctx, token, secret_hash, node, part)?;
     has_room(state, node, part)?;
 
     let replaced = |member: &NodeRecord| member.token == Some(token) || member.name == node.name;
@@ -38,7 +37,7 @@ pub(super) fn admit(
         .map(|(id, _)| id)
         .collect();
     for id in unfinished {
-        retire(state, asked, id);
+        retire(state, ctx, id);
     }
     let id = state.last_node.next();
     state.last_node = id;
@@ -48,14 +47,14 @@ pub(super) fn admit(
         certificate: node.certificate.clone(),
         protocol: node.protocol,
         software: node.software.clone(),
-        joined: asked.at,
+        joined: ctx.at,
         confirmed: false,
         token: Some(token),
         incarnation: None,
         types: std::collections::BTreeMap::new(),
         intent: NodeIntent::default(),
         means: NodeMeans::default(),
-        // Until it says that it has what was validated.
+        // If a baseline exists, the node is in maintenance until it reports that its components match the baseline.
         readiness: ReadinessRecord { maintenance: !state.baselines.is_empty(), ..ReadinessRecord::default() },
         attributes: std::collections::BTreeMap::new(),
         place: None,
@@ -69,7 +68,8 @@ pub(super) fn admit(
     Ok(Accepted::changed(admitted).with_node(id))
 }
 
-/// Nobody has what is one member's alone: its name, its addresses, its certificate, and a witness's seat.
+/// Verifies that the name, addresses and certificate are not in use, that a new witness would be the only one, and that
+/// the protocol versions are compatible.
 fn has_room(state: &ClusterState, node: &NewNode, part: Part) -> Result<(), Rejection> {
     if let Some((_, member)) = state.member_named(&node.name)
         && member.confirmed
@@ -86,10 +86,10 @@ fn has_room(state: &ClusterState, node: &NewNode, part: Part) -> Result<(), Reje
     common_protocol(state, None, &node.name, node.protocol)
 }
 
-/// The secret is looked at before anything that would tell a stranger about the token.
+/// Validates a join token. The secret is checked first, so that an unauthenticated client learns no token details.
 fn good_token(
     state: &ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     token: TokenId,
     secret_hash: &str,
     node: &NewNode,
@@ -102,7 +102,7 @@ fn good_token(
     if let Some((by, at)) = &token.used {
         return Err(Rejection::TokenUsed { by: by.clone(), at: *at });
     }
-    if asked.at >= token.expires {
+    if ctx.at >= token.expires {
         return Err(Rejection::TokenExpired { at: token.expires });
     }
     if token.witness && part != Part::Witness {
@@ -116,7 +116,7 @@ fn good_token(
     }
 }
 
-/// One certificate is one member's, for ever: an evicted one's never comes back.
+/// Verifies that the certificate has never belonged to a member. The certificate of an evicted member is never reused.
 fn new_certificate(state: &ClusterState, node: &NewNode) -> Result<(), Rejection> {
     let evicted = state.evicted.values().map(|evicted| (&evicted.certificate, &evicted.name));
     let members = state.members().map(|(_, member)| (&member.certificate, &member.name));
@@ -126,22 +126,22 @@ fn new_certificate(state: &ClusterState, node: &NewNode) -> Result<(), Rejection
     }
 }
 
-pub(super) fn confirm(state: &mut ClusterState, asked: &Asked, node: NodeId) -> Verdict {
+pub(super) fn confirm(state: &mut ClusterState, ctx: &Asked, node: NodeId) -> Verdict {
     let unknown = || Rejection::UnknownNode { name: format!("number {node}") };
     let (_, member) = state.members().find(|(id, _)| *id == node).ok_or_else(unknown)?;
     if member.confirmed {
         return Ok(Accepted::as_it_is());
     }
-    // Since it was admitted, another may have been confirmed with the same address.
+    // Since the admission, another member with the same address may have been confirmed.
     address_is_free(state, Some(node), &member.endpoints)?;
     common_protocol(state, Some(node), &member.name, member.protocol)?;
     let member = state.member_mut(node).ok_or_else(unknown)?;
     member.confirmed = true;
     let (name, token) = (member.name.clone(), member.token.take());
-    // A token that expired long ago may be forgotten by now; the join began in time.
+    // A token that expired long ago may have been deleted. The join is still valid, because it started in time.
     if let Some(token) = token.and_then(|token| state.tokens.get_mut(&token)) {
         token.node = Some(name.clone());
-        token.used = Some((name.clone(), asked.at));
+        token.used = Some((name.clone(), ctx.at));
     }
     Ok(Accepted::changed(NodeJoined { node: name }))
 }

@@ -1,18 +1,19 @@
-//! Attributes that agents keep in the database: of the whole cluster, and those of nodes that outlive restarts.
+//! Attributes that resource agents store in the database: cluster attributes, and persistent node attributes.
 //!
-//! They are the agents' own: nothing follows from them here, and the declarative file does not hold them.
+//! Only the agents interpret them. They have no effect on the state machine and are not part of the cluster
+//! configuration.
 
 use super::{Accepted, Verdict};
 use model::NodeId;
 use model::stored::{ClusterState, Rejection};
 
-/// So many attributes of a node, or of the cluster, are kept. Known agents have use for three each.
+/// The maximum number of attributes of one node, or of the cluster. Known agents use about three each.
 const ATTRIBUTES_MAX: usize = 1_000;
 
-/// The longest value that a known agent keeps is a list of hosts.
+/// The maximum length of a name or value, in bytes. The longest value of a known agent is a list of hosts.
 const TEXT_MAX_BYTES: usize = 4 << 10;
 
-/// Sets or removes an attribute. One too many, or too long, is not kept.
+/// Sets or removes an attribute. An attribute that exceeds the count or length limit is ignored without an error.
 pub(super) fn set(
     state: &mut ClusterState,
     node: Option<NodeId>,
@@ -26,12 +27,12 @@ pub(super) fn set(
             &mut state.nodes.get_mut(&node).ok_or_else(unknown)?.attributes
         }
     };
-    let too_much = name.len().max(value.map_or(0, String::len)) > TEXT_MAX_BYTES
+    let exceeds_limit = name.len().max(value.map_or(0, String::len)) > TEXT_MAX_BYTES
         || (attributes.len() >= ATTRIBUTES_MAX && !attributes.contains_key(name));
     let changed = match value {
         _ if attributes.get(name) == value => false,
         None => attributes.remove(name).is_some(),
-        Some(_) if too_much => false,
+        Some(_) if exceeds_limit => false,
         Some(value) => attributes.insert(name.to_owned(), value.clone()).as_ref() != Some(value),
     };
     Ok(if changed { Accepted::quietly() } else { Accepted::as_it_is() })

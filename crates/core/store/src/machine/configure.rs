@@ -1,4 +1,4 @@
-//! Replacing what the administrator asked for.
+//! Replaces the cluster configuration.
 
 use super::{Accepted, Asked, Verdict, needs, ownership};
 use events::{ConfigurationApplied, GateUnsafeForStorage};
@@ -8,7 +8,7 @@ use model::{ClusterName, Revision};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A declaration, as proposed.
+/// A proposed cluster configuration.
 pub(super) struct NewConfiguration<'a> {
     pub(super) given: &'a ClusterName,
     pub(super) spec: &'a ClusterSpec,
@@ -18,31 +18,31 @@ pub(super) struct NewConfiguration<'a> {
 
 pub(super) fn configure(
     state: &mut ClusterState,
-    asked: &Asked,
-    here: &ClusterName,
-    wanted: &NewConfiguration,
+    ctx: &Asked,
+    cluster_name: &ClusterName,
+    new: &NewConfiguration,
 ) -> Verdict {
-    if wanted.given != here {
-        return Err(Rejection::OtherCluster { given: wanted.given.clone(), here: here.clone() });
+    if new.given != cluster_name {
+        return Err(Rejection::OtherCluster { given: new.given.clone(), here: cluster_name.clone() });
     }
-    if let Some(expected) = *wanted.if_revision
+    if let Some(expected) = *new.if_revision
         && !state.unchanged_since(expected)
     {
         return Err(Rejection::RevisionMoved { expected, current: state.revision });
     }
-    if *state.declaration == *wanted.text && *state.spec == *wanted.spec {
+    if *state.declaration == *new.text && *state.spec == *new.spec {
         return Ok(Accepted::as_it_is());
     }
-    let summary = summary(&state.spec, wanted.spec);
-    longest_profile(state, wanted.spec.profile);
-    let before = std::mem::replace(&mut state.spec, Arc::new(wanted.spec.clone()));
+    let summary = summary(&state.spec, new.spec);
+    longest_profile(state, new.spec.profile);
+    let before = std::mem::replace(&mut state.spec, Arc::new(new.spec.clone()));
     if state.speaks(2) {
         note_former_resources(state, &before);
     }
     needs::widen(state);
     ownership::sweep(state);
-    state.declaration = wanted.text.into();
-    let mut accepted = Accepted::changed(ConfigurationApplied { by: asked.by(), summary });
+    state.declaration = new.text.into();
+    let mut accepted = Accepted::changed(ConfigurationApplied { by: ctx.by(), summary });
     accepted.notices.extend(state.spec.unsafe_gates().map(|(group, resource, problem)| {
         let (group, resource) = (group.name.clone(), resource.name.clone());
         GateUnsafeForStorage { group, resource, problem: problem.to_string() }.into()
@@ -50,8 +50,8 @@ pub(super) fn configure(
     Ok(accepted)
 }
 
-/// Notes what groups may still run although the file has it no more, or otherwise: whoever gets one of its disks or
-/// addresses, or the same under another name, waits.
+/// Records the exclusive resources that were removed or redefined but may still be running. A group that acquires one
+/// of their disks or addresses, including the same resource under another name, must wait until they have stopped.
 fn note_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
     let as_of = state.revision.next();
     let after = Arc::clone(&state.spec);
@@ -59,16 +59,16 @@ fn note_former_resources(state: &mut ClusterState, before: &ClusterSpec) {
     for (name, record) in owned {
         let Some(old) = before.group(name) else { continue };
         let new = after.group(name);
-        for one in old.resources.iter().filter(|one| one.exclusive != Exclusive::None) {
-            let now = new.and_then(|new| new.resources.iter().find(|now| now.name == one.name));
-            if !now.is_some_and(|now| now.is_same_thing(one)) {
-                record.former.push(FormerResource { spec: one.clone(), as_of, stopped_on: BTreeSet::new() });
+        for resource in old.resources.iter().filter(|resource| resource.exclusive != Exclusive::None) {
+            let current = new.and_then(|new| new.resources.iter().find(|current| current.name == resource.name));
+            if !current.is_some_and(|current| current.is_same_thing(resource)) {
+                record.former.push(FormerResource { spec: resource.clone(), as_of, stopped_on: BTreeSet::new() });
             }
         }
     }
 }
 
-/// While leases of a former profile may run on, whoever takes over waits as long as the longer one says.
+/// Records the slowest profile whose leases may still be valid. Takeovers use its delays until those leases expire.
 fn longest_profile(state: &mut ClusterState, next: Profile) {
     let length = |profile: &Profile| match profile {
         Profile::Fast => 0,
@@ -79,7 +79,7 @@ fn longest_profile(state: &mut ClusterState, next: Profile) {
     state.longest_profile = known.max_by_key(length).filter(|longest| *longest != next);
 }
 
-/// All leases of profiles before this one have ended.
+/// Clears the recorded slowest profile, once all leases granted under the profiles before `profile` have expired.
 pub(super) fn settle(state: &mut ClusterState, profile: Profile) -> Accepted {
     if state.spec.profile != profile || state.longest_profile.take().is_none() {
         return Accepted::as_it_is();
@@ -87,18 +87,18 @@ pub(super) fn settle(state: &mut ClusterState, profile: Profile) -> Accepted {
     Accepted::quietly()
 }
 
-/// What is different, in a line.
+/// Summarizes the differences between two configurations in one line.
 fn summary(before: &ClusterSpec, after: &ClusterSpec) -> String {
     let mut parts = Vec::new();
     groups(before, after, &mut parts);
     if before.nodes != after.nodes {
-        parts.push("what is said of nodes".to_owned());
+        parts.push("node settings changed".to_owned());
     }
     if before.types != after.types {
-        parts.push("the types of plug-ins".to_owned());
+        parts.push("plug-in types changed".to_owned());
     }
     if (&before.notify, &before.checks) != (&after.notify, &after.checks) {
-        parts.push("notifications or checks".to_owned());
+        parts.push("notifications or checks changed".to_owned());
     }
     if before.profile != after.profile {
         parts.push(format!("profile {}", after.profile));
@@ -108,12 +108,12 @@ fn summary(before: &ClusterSpec, after: &ClusterSpec) -> String {
     }
     if before.assume_pause_below_ms != after.assume_pause_below_ms {
         parts.push(match after.assume_pause_below_ms {
-            Some(ms) => format!("pauses of virtual machines assumed below {ms} ms"),
-            None => "nothing assumed of pauses of virtual machines".to_owned(),
+            Some(ms) => format!("virtual machine pauses assumed to be shorter than {ms} ms"),
+            None => "no limit assumed for virtual machine pauses".to_owned(),
         });
     }
-    // The same groups in another order, or another comment.
-    if parts.is_empty() { "its text alone".to_owned() } else { parts.join(", ") }
+    // For example, the groups were reordered or a comment was edited.
+    if parts.is_empty() { "only the text changed".to_owned() } else { parts.join(", ") }
 }
 
 fn groups(before: &ClusterSpec, after: &ClusterSpec, parts: &mut Vec<String>) {
@@ -123,12 +123,12 @@ fn groups(before: &ClusterSpec, after: &ClusterSpec, parts: &mut Vec<String>) {
     let (old, new) = (by_name(before), by_name(after));
     let added = new.keys().filter(|name| !old.contains_key(name)).count();
     let removed = old.keys().filter(|name| !new.contains_key(name)).count();
-    let changed = new.iter().filter(|(name, group)| old.get(name).is_some_and(|was| was != *group)).count();
-    for (count, what) in [(added, "added"), (changed, "changed"), (removed, "removed")] {
+    let changed = new.iter().filter(|(name, group)| old.get(name).is_some_and(|previous| previous != *group)).count();
+    for (count, verb) in [(added, "added"), (changed, "changed"), (removed, "removed")] {
         match count {
             0 => {}
-            1 => parts.push(format!("1 group {what}")),
-            _ => parts.push(format!("{count} groups {what}")),
+            1 => parts.push(format!("1 group {verb}")),
+            _ => parts.push(format!("{count} groups {verb}")),
         }
     }
 }

@@ -5,12 +5,12 @@ use events::{CredentialCreated, CredentialRevoked};
 use model::stored::{ClusterState, CredentialKind, CredentialRecord, Rejection, Role};
 use model::{CredentialName, Timestamp};
 
-/// Credentials there may be. People and programs have one each; more would be a script that ran wild.
+/// The maximum number of credentials. Each person or program needs one, so more would indicate a runaway script.
 pub(super) const CREDENTIALS_MAX: usize = 1_000;
 
 pub(super) fn create(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     name: &CredentialName,
     kind: &CredentialKind,
     role: Role,
@@ -22,7 +22,7 @@ pub(super) fn create(
     if state.credentials.len() >= CREDENTIALS_MAX {
         return Err(Rejection::TooMany { what: "credentials".to_owned(), most: CREDENTIALS_MAX as u64 });
     }
-    let record = CredentialRecord { kind: kind.clone(), role, created: asked.at, by: asked.by(), expires };
+    let record = CredentialRecord { kind: kind.clone(), role, created: ctx.at, by: ctx.by(), expires };
     state.credentials.insert(name.clone(), record);
     let kind = match kind {
         CredentialKind::Token { .. } => "token",
@@ -33,18 +33,18 @@ pub(super) fn create(
         kind: kind.to_owned(),
         role: role.as_str().to_owned(),
         expires,
-        by: asked.by(),
+        by: ctx.by(),
     }))
 }
 
-pub(super) fn revoke(state: &mut ClusterState, asked: &Asked, name: &CredentialName) -> Verdict {
+pub(super) fn revoke(state: &mut ClusterState, ctx: &Asked, name: &CredentialName) -> Verdict {
     if state.credentials.remove(name).is_none() {
         return Err(Rejection::UnknownCredential { name: name.clone() });
     }
-    Ok(Accepted::changed(CredentialRevoked { credential: name.clone(), by: asked.by() }))
+    Ok(Accepted::changed(CredentialRevoked { credential: name.clone(), by: ctx.by() }))
 }
 
-pub(super) fn end_sessions(state: &mut ClusterState, asked: &Asked) -> Accepted {
+pub(super) fn end_sessions(state: &mut ClusterState, ctx: &Asked) -> Accepted {
     state.session_epoch += 1;
-    Accepted::changed(events::SessionsEnded { by: asked.by() })
+    Accepted::changed(events::SessionsEnded { by: ctx.by() })
 }

@@ -63,7 +63,7 @@ pub fn apply_fencing_change(
     notices
 }
 
-/// Compares the boot that a device claims to have ended with the one in which the node runs now.
+/// Verifies a reported power-off by comparing the boot that the device claims to have ended with the current one.
 fn verify(
     device: &mut FenceDeviceRecord,
     node: &NodeName,
@@ -87,6 +87,8 @@ fn verify(
     Some(FenceVerified { node: node.clone(), device: path.to_string() }.into())
 }
 
+/// Marks a device as distrusted. `reason` is stored, and `update` compares it to decide whether the revision advances,
+/// so its text must be identical in all software versions.
 fn distrust(device: &mut FenceDeviceRecord, node: &NodeName, path: &AbsolutePath, reason: &str) -> Draft {
     (device.distrusted, device.unverified, device.last_duration_ms) = (Some(reason.to_owned()), None, None);
     FenceDeviceDistrusted { node: node.clone(), device: path.to_string(), reason: reason.to_owned() }.into()
@@ -110,7 +112,7 @@ mod tests {
         record.devices[&path()].clone()
     }
 
-    /// Whether the device is distrusted after it has fenced incarnation 1 in boot `a`, and the node is back.
+    /// Fences incarnation 1 in boot `a`, lets the node return as `back`, and returns whether the device is distrusted.
     fn is_distrusted_after(record: &mut FencingRecord, back: BootRecord) -> bool {
         apply(
             record,

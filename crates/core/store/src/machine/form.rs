@@ -1,4 +1,4 @@
-//! The first command of every cluster.
+//! Forms the cluster. This is the first command in every cluster's log.
 
 use super::{Accepted, Asked, Verdict};
 use events::ClusterFormed;
@@ -8,7 +8,7 @@ use model::stored::{
 
 pub(super) fn form(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     cluster: &ClusterRecord,
     node: &NewNode,
 ) -> Verdict {
@@ -17,25 +17,25 @@ pub(super) fn form(
     }
     let id = state.last_node.next();
     state.last_node = id;
-    state.nodes.insert(id, member(node, asked));
+    state.nodes.insert(id, member(node, ctx));
     state.cluster = Some(cluster.clone());
     let formed = ClusterFormed {
         cluster: cluster.name.clone(),
         cluster_id: cluster.id,
         node: node.name.clone(),
-        by: asked.by(),
+        by: ctx.by(),
     };
     Ok(Accepted::changed(formed).with_node(id))
 }
 
-fn member(node: &NewNode, asked: &Asked) -> NodeRecord {
+fn member(node: &NewNode, ctx: &Asked) -> NodeRecord {
     NodeRecord {
         name: node.name.clone(),
         endpoints: node.endpoints.clone(),
         certificate: node.certificate.clone(),
         protocol: node.protocol,
         software: node.software.clone(),
-        joined: asked.at,
+        joined: ctx.at,
         confirmed: true,
         token: None,
         incarnation: None,

@@ -1,4 +1,4 @@
-//! Members that return, and members that leave.
+//! Updates and evicts members.
 
 use super::{Accepted, Asked, Verdict};
 use events::{ClusterUpgraded, NodeConfigurationChanged, NodeEvicted, ThirdVoteCleared};
@@ -8,7 +8,7 @@ use model::stored::{
 use model::{Endpoint, Incarnation, NodeId, NodeName, TypeName};
 use std::collections::BTreeMap;
 
-/// A member's data about itself.
+/// The data that a member reports about itself.
 pub(super) struct Present<'a> {
     pub(super) endpoints: &'a [Endpoint],
     pub(super) protocol: ProtocolRange,
@@ -16,39 +16,40 @@ pub(super) struct Present<'a> {
     pub(super) incarnation: Incarnation,
 }
 
-pub(super) fn update(state: &mut ClusterState, asked: &Asked, node: NodeId, now: &Present) -> Verdict {
+pub(super) fn update(state: &mut ClusterState, ctx: &Asked, node: NodeId, report: &Present) -> Verdict {
     let before = state.version();
     let Some((_, member)) = state.members().find(|(id, _)| *id == node) else {
         let name =
-            state.evicted.get(&node).map_or_else(|| format!("number {node}"), |gone| gone.name.to_string());
+            state.evicted.get(&node).map_or_else(|| format!("number {node}"), |evicted| evicted.name.to_string());
         return Err(Rejection::UnknownNode { name });
     };
     let name = member.name.clone();
-    address_is_free(state, Some(node), now.endpoints)?;
-    common_protocol(state, Some(node), &name, now.protocol)?;
+    address_is_free(state, Some(node), report.endpoints)?;
+    common_protocol(state, Some(node), &name, report.protocol)?;
     let Some(member) = state.member_mut(node) else {
         return Err(Rejection::UnknownNode { name: name.to_string() });
     };
-    let worth_telling = member.endpoints != now.endpoints || member.software != *now.software;
-    if !worth_telling && member.protocol == now.protocol && member.incarnation == Some(now.incarnation) {
+    let needs_event = member.endpoints != report.endpoints || member.software != *report.software;
+    if !needs_event && member.protocol == report.protocol && member.incarnation == Some(report.incarnation) {
         return Ok(Accepted::as_it_is());
     }
-    member.endpoints = now.endpoints.to_vec();
-    member.protocol = now.protocol;
-    member.software = now.software.clone();
-    member.incarnation = Some(now.incarnation);
+    member.endpoints = report.endpoints.to_vec();
+    member.protocol = report.protocol;
+    member.software = report.software.clone();
+    member.incarnation = Some(report.incarnation);
     let mut accepted = Accepted::quietly();
-    if worth_telling {
-        let (endpoints, software) = (now.endpoints.to_vec(), now.software.clone());
+    if needs_event {
+        let (endpoints, software) = (report.endpoints.to_vec(), report.software.clone());
         accepted.notices.push(NodeConfigurationChanged { node: name, endpoints, software }.into());
     }
     if state.version() > before {
-        accepted.notices.push(ClusterUpgraded { version: state.version(), by: asked.by() }.into());
+        accepted.notices.push(ClusterUpgraded { version: state.version(), by: ctx.by() }.into());
     }
     Ok(accepted)
 }
 
-/// The version in force never falls, whoever leaves or reports late: then every member answers for it.
+/// Ensures that the active protocol version never decreases after an eviction or a delayed report. If it would, the
+/// minimum version of every node that supports `version` is raised to `version`.
 pub(super) fn keep_version(state: &mut ClusterState, version: u32) {
     if state.version() < version {
         for member in state.nodes.values_mut().filter(|member| member.protocol.max >= version) {
@@ -57,7 +58,7 @@ pub(super) fn keep_version(state: &mut ClusterState, version: u32) {
     }
 }
 
-/// How the types stand on a member, as it says. Nobody is told here: the node has told its own events.
+/// Stores the resource type availability that a node reports. Emits no event, because the node has logged its own.
 pub(super) fn report_types(
     state: &mut ClusterState,
     node: NodeId,
@@ -72,7 +73,7 @@ pub(super) fn report_types(
     Ok(Accepted::quietly())
 }
 
-/// What guards what a member runs, as it says.
+/// Stores the fencing capabilities that a node reports.
 pub(super) fn report_means(state: &mut ClusterState, node: NodeId, means: &NodeMeans) -> Verdict {
     let unknown = || Rejection::UnknownNode { name: format!("number {node}") };
     let member = state.nodes.get_mut(&node).ok_or_else(unknown)?;
@@ -80,12 +81,12 @@ pub(super) fn report_means(state: &mut ClusterState, node: NodeId, means: &NodeM
         return Ok(Accepted::as_it_is());
     }
     let before = std::mem::replace(&mut member.means, means.clone());
-    // A node that relies on having no storage in common with this one has to hear of it before its next lease.
+    // A node that relies on sharing no storage with this one must see the change before it obtains its next lease.
     let accepted = Accepted::quietly();
     Ok(if before.storage == means.storage { accepted } else { accepted.owned() })
 }
 
-pub(super) fn evict(state: &mut ClusterState, asked: &Asked, name: &NodeName) -> Verdict {
+pub(super) fn evict(state: &mut ClusterState, ctx: &Asked, name: &NodeName) -> Verdict {
     let Some((id, member)) = state.member_named(name) else {
         return Err(Rejection::UnknownNode { name: name.to_string() });
     };
@@ -96,11 +97,11 @@ pub(super) fn evict(state: &mut ClusterState, asked: &Asked, name: &NodeName) ->
         return Err(Rejection::LastNode { name: name.clone() });
     }
     if let Some(place) = member.place.clone() {
-        retire(state, asked, id);
-        return Ok(Accepted::changed(ThirdVoteCleared { place: place.at, by: asked.by() }));
+        retire(state, ctx, id);
+        return Ok(Accepted::changed(ThirdVoteCleared { place: place.at, by: ctx.by() }));
     }
-    retire(state, asked, id);
-    // Its lease may run on: whoever takes over has to wait for it.
+    retire(state, ctx, id);
+    // Revoke the node's ownerships instead of removing them: its lease may still be valid, and a takeover must wait.
     let mut owned = false;
     for record in state.groups.values_mut() {
         if record.asked == Some(id) {
@@ -111,34 +112,34 @@ pub(super) fn evict(state: &mut ClusterState, asked: &Asked, name: &NodeName) ->
             copy.stage = CopyStage::Revoked;
         }
     }
-    let accepted = Accepted::changed(NodeEvicted { node: name.clone(), by: asked.by() });
+    let accepted = Accepted::changed(NodeEvicted { node: name.clone(), by: ctx.by() });
     Ok(if owned { accepted.owned() } else { accepted })
 }
 
-/// Makes a member a former one, whose certificate is refused for ever. Its token, where its join
-/// was not complete, stays as good as it was.
-pub(super) fn retire(state: &mut ClusterState, asked: &Asked, id: NodeId) {
-    super::rollouts::without(state, asked, id);
+/// Moves a member to the list of evicted members, whose certificates are rejected permanently. If its join was not
+/// complete, its token remains valid.
+pub(super) fn retire(state: &mut ClusterState, ctx: &Asked, id: NodeId) {
+    super::rollouts::without(state, ctx, id);
     if let Some(member) = state.nodes.remove(&id).or_else(|| state.witnesses.remove(&id)) {
         let record = EvictedRecord {
             name: member.name,
             certificate: member.certificate,
-            at: asked.at,
-            by: asked.by(),
+            at: ctx.at,
+            by: ctx.by(),
             means: member.means,
         };
         state.evicted.insert(id, record);
     }
 }
 
-/// No other confirmed member serves at one of these. Loopback addresses are compared like all
-/// others: the nodes of a cluster on one machine have them.
+/// Verifies that no confirmed member other than `except` uses one of `endpoints`. Loopback addresses are compared like
+/// any others, because the nodes of a single-machine cluster use them.
 pub(super) fn address_is_free(
     state: &ClusterState,
-    whose: Option<NodeId>,
+    except: Option<NodeId>,
     endpoints: &[Endpoint],
 ) -> Result<(), Rejection> {
-    let others = state.members().filter(|(id, member)| member.confirmed && Some(*id) != whose);
+    let others = state.members().filter(|(id, member)| member.confirmed && Some(*id) != except);
     for (_, member) in others {
         if let Some(endpoint) = endpoints.iter().find(|endpoint| member.endpoints.contains(endpoint)) {
             return Err(Rejection::AddressTaken { endpoint: *endpoint, holder: member.name.clone() });
@@ -147,10 +148,10 @@ pub(super) fn address_is_free(
     Ok(())
 }
 
-/// It speaks the version in force, and every other confirmed member has a protocol version in common with it.
+/// Verifies that `theirs` reaches the active protocol version and overlaps the range of every other confirmed node.
 pub(super) fn common_protocol(
     state: &ClusterState,
-    whose: Option<NodeId>,
+    except: Option<NodeId>,
     name: &NodeName,
     theirs: ProtocolRange,
 ) -> Result<(), Rejection> {
@@ -159,7 +160,7 @@ pub(super) fn common_protocol(
         let ours = ProtocolRange { min: version, max: version };
         return Err(Rejection::Incompatible { node: name.clone(), theirs, ours });
     }
-    let others = state.nodes.iter().filter(|(id, member)| member.confirmed && Some(**id) != whose);
+    let others = state.nodes.iter().filter(|(id, member)| member.confirmed && Some(**id) != except);
     for (_, member) in others {
         if member.protocol.common(theirs).is_none() {
             return Err(Rejection::Incompatible { node: name.clone(), theirs, ours: member.protocol });

@@ -1,4 +1,4 @@
-//! The protection that a copy needs (`CopyRecord::needs`), as the configuration changes.
+//! Maintains the protection that each owned instance requires (`CopyRecord::needs`) across configuration changes.
 //!
 //! A configuration change can only widen the needs, because the owner may still run the previous configuration. They
 //! narrow when the owner confirms that it runs exactly the current one.
@@ -8,13 +8,13 @@ use model::desired::{Exclusive, GroupSpec};
 use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NeedRecord, Rejection};
 use model::{Generation, GroupName, NodeId, Revision};
 
-/// The needs of a copy that runs exactly this configuration.
+/// Returns the needs of an instance that runs exactly this configuration.
 pub(super) fn configured(group: &GroupSpec) -> Vec<NeedRecord> {
     let resources = group.resources.iter();
-    resources.map(|one| NeedRecord { resource: one.name.clone(), exclusive: one.exclusive }).collect()
+    resources.map(|spec| NeedRecord { resource: spec.name.clone(), exclusive: spec.exclusive }).collect()
 }
 
-/// Adds the needs of a new configuration to every copy. Of two settings for one resource, the stricter one remains.
+/// Adds the needs of a new configuration to every instance. If a resource has two settings, the stricter one is kept.
 pub(super) fn widen(state: &mut ClusterState) {
     let ClusterState { spec, groups, .. } = state;
     for (name, record) in groups {
@@ -43,7 +43,7 @@ fn strictness(exclusive: Exclusive) -> u8 {
     }
 }
 
-/// Narrows the needs of these copies to the configuration.
+/// Narrows the needs of these instances to the current configuration.
 ///
 /// The revision is compared, not the content: a resource that was added and removed again while the confirmation was
 /// delayed may be running.
@@ -62,12 +62,12 @@ pub(super) fn confirm(
             changed |= narrow(record, group, node, *generation);
         }
     }
-    // As a change of ownership, it is a precondition of later leases and orders. So a restarted daemon whose database is
-    // behind cannot start a resource of the previous configuration.
+    // This counts as an ownership change, so it is a precondition of later leases and orders. A restarted daemon whose
+    // database is behind therefore cannot start a resource of the previous configuration.
     Ok(if changed { Accepted::quietly().owned() } else { Accepted::as_it_is() })
 }
 
-/// Returns whether the record changed.
+/// Narrows the needs of the instance on `node`, and returns whether the record changed.
 fn narrow(record: &mut GroupRecord, group: &GroupSpec, node: NodeId, generation: Generation) -> bool {
     let is_confirmed =
         |copy: &&mut CopyRecord| copy.generation == generation && copy.stage == CopyStage::Held;

@@ -1,8 +1,8 @@
 //! Ownership of groups.
 //!
-//! The database is where an ownership is decided: what is committed here, no two nodes can have of each
-//! other. How long somebody has to wait before he proposes to take over, it does not know: that is the
-//! leader's to count (crate `lease`), on a clock that a database does not have.
+//! The database is the authority on ownership: committed ownerships never conflict. It does not know how long a
+//! takeover must wait before it is proposed. The leader measures that time (crate `lease`), because the state machine
+//! has no clock.
 
 use super::{Accepted, Asked, Verdict, needs, restart_grace};
 use events::{GroupOwned, NodeConfirmedDown, OwnershipRevoked};
@@ -10,33 +10,33 @@ use model::stored::{ClusterState, CopyRecord, CopyStage, GroupRecord, NewOwner, 
 use model::{Generation, GroupName, Incarnation, NodeId, NodeName, Timestamp};
 use std::collections::BTreeSet;
 
-/// So many times of failovers are remembered: more than any limit that somebody would set.
+/// The number of failover timestamps that are retained per group. It exceeds any practical failover limit.
 const FAILOVERS_MAX: usize = 64;
 
-/// Gives each of these groups to its new owner, or none of them.
-pub(super) fn own_all(state: &mut ClusterState, asked: &Asked, owners: &[NewOwner]) -> Verdict {
+/// Assigns all of these groups to their new owners atomically: if one assignment is rejected, none is made.
+pub(super) fn own_all(state: &mut ClusterState, ctx: &Asked, owners: &[NewOwner]) -> Verdict {
     let mut groups = BTreeSet::new();
-    for one in owners {
-        check_owner(state, one)?;
-        if !groups.insert(&one.group) {
-            let why = "it is to be given to two nodes at once".to_owned();
-            return Err(Rejection::NotOwnable { group: one.group.clone(), why });
+    for owner in owners {
+        check_owner(state, owner)?;
+        if !groups.insert(&owner.group) {
+            let why = "the request assigns the group to two nodes".to_owned();
+            return Err(Rejection::NotOwnable { group: owner.group.clone(), why });
         }
     }
     if owners.is_empty() {
         return Ok(Accepted::as_it_is());
     }
-    let notices = owners.iter().filter_map(|one| own(state, asked, one)).map(Into::into).collect();
+    let notices = owners.iter().filter_map(|owner| own(state, ctx, owner)).map(Into::into).collect();
     Ok(Accepted { notices, ..Accepted::quietly().owned() })
 }
 
-/// Whether a group may have this owner.
+/// Verifies that the new owner is a confirmed node, the generation is current, and no held ownership conflicts.
 fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
     let NewOwner { group, node, if_generation, .. } = new;
     let spec = state.spec.group(group).ok_or_else(|| Rejection::UnknownGroup { name: group.clone() })?;
     let refused = |why: String| Rejection::NotOwnable { group: group.clone(), why };
     if state.nodes.get(node).is_none_or(|member| !member.confirmed) {
-        return Err(refused(format!("node number {node} is no full member")));
+        return Err(refused(format!("node number {node} is not a full member")));
     }
     let record = state.groups.get(group);
     let latest = record.map_or(Generation(0), |record| record.generation);
@@ -44,21 +44,21 @@ fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
         return Err(refused(format!("its latest generation is {latest}, not {if_generation}")));
     }
     let is_clone = spec.policy.clones.is_some();
-    let in_the_way = |(owner, copy): &(&NodeId, &CopyRecord)| {
+    let conflicts = |(owner, copy): &(&NodeId, &CopyRecord)| {
         copy.stage == CopyStage::Held && (!is_clone || *owner == node)
     };
-    match record.and_then(|record| record.copies.iter().find(in_the_way)) {
+    match record.and_then(|record| record.copies.iter().find(conflicts)) {
         Some((owner, _)) => Err(refused(format!("node number {owner} owns it"))),
         None => Ok(()),
     }
 }
 
-/// Gives a group to its new owner, who was checked.
-fn own(state: &mut ClusterState, asked: &Asked, new: &NewOwner) -> Option<GroupOwned> {
+/// Assigns a group to its new owner under a new generation. `check_owner` must have accepted the assignment.
+fn own(state: &mut ClusterState, ctx: &Asked, new: &NewOwner) -> Option<GroupOwned> {
     let NewOwner { group, node, if_generation, failover } = new;
     let (spec, name) = (state.spec.group(group)?, state.nodes.get(node)?.name.clone());
     let is_clone = spec.policy.clones.is_some();
-    let follows = state.groups.get(group).is_some_and(|record| follows(record, asked.at));
+    let follows = state.groups.get(group).is_some_and(|record| follows(record, ctx.at));
     let needs = needs::configured(spec);
     let keeps_data = spec.local_database().is_some() && state.speaks(2);
     let generation = state.last_generation.max(*if_generation).next();
@@ -67,29 +67,29 @@ fn own(state: &mut ClusterState, asked: &Asked, new: &NewOwner) -> Option<GroupO
     if !is_clone {
         record.copies.clear();
         record.former.clear();
-        if record.asked.is_some_and(|asked| asked != *node) {
+        if record.asked.is_some_and(|target| target != *node) {
             record.asked = None;
         }
     }
     let copy =
-        CopyRecord { generation, stage: CopyStage::Held, primary: false, needs, since: asked.at, follows };
+        CopyRecord { generation, stage: CopyStage::Held, primary: false, needs, since: ctx.at, follows };
     record.generation = generation;
     record.copies.insert(*node, copy);
     restart_grace::remove_stale(record);
     record.home = keeps_data.then_some(*node);
     if *failover {
-        record.failovers.push(asked.at);
+        record.failovers.push(ctx.at);
         let surplus = record.failovers.len().saturating_sub(FAILOVERS_MAX);
         record.failovers.drain(..surplus);
     }
     Some(GroupOwned { group: group.clone(), node: name, generation: generation.0 })
 }
 
-/// So soon after another ownership a group is still known by what it was known by: caches of neighbours
-/// last longer, and nobody who sees an address answer takes it for free.
+/// The time after an ownership during which the group's network identity is still considered the cluster's, in
+/// milliseconds. Neighbor caches last longer than this, and an address that was seen to respond is not taken as free.
 const FOLLOWS_MS: u64 = 30_000;
 
-/// Whether an ownership that begins now follows at once on one under which nothing failed.
+/// Returns whether an ownership that starts at `now` closely follows one during which no resource failed.
 fn follows(record: &GroupRecord, now: Timestamp) -> bool {
     let lost = record.copies.values().map(|copy| (copy.since, now));
     record.last.into_iter().chain(lost).any(|(since, until)| {
@@ -142,12 +142,12 @@ pub(super) fn revoke(
         }
     }
     if revoked.is_empty() {
-        // A refusal makes the leader pause before it asks again.
+        // If a grace period deferred the revocation, reject the command, so that the leader backs off before retrying.
         let why = format!("the daemon of node number {node} is restarting");
         return deferred.map_or(Ok(Accepted::as_it_is()), |group| Err(Rejection::NotOwnable { group, why }));
     }
     let member = state.nodes.get(&node).map(|member| member.name.clone());
-    let former = || state.evicted.get(&node).map(|gone| gone.name.clone());
+    let former = || state.evicted.get(&node).map(|evicted| evicted.name.clone());
     Ok(match member.or_else(former) {
         Some(name) => Accepted::changed(OwnershipRevoked { node: name, groups: revoked.join(", ") }).owned(),
         None => Accepted::quietly().owned(),
@@ -163,41 +163,42 @@ pub(super) fn set_primary(
 ) -> Verdict {
     let refused = |why: String| Rejection::NotPrimary { group: group.clone(), why };
     let clones = state.spec.group(group).and_then(|spec| spec.policy.clones);
-    let forgets_move = primary && state.speaks(2);
-    let most = clones.map_or(0, |clones| clones.primaries as usize);
+    let clears_move = primary && state.speaks(2);
+    let limit = clones.map_or(0, |clones| clones.primaries as usize);
     let unknown = || Rejection::UnknownGroup { name: group.clone() };
     let record = state.groups.get_mut(group).ok_or_else(unknown)?;
     let others = record.copies.iter().filter(|(other, copy)| **other != node && copy.primary).count();
     let Some(copy) = record.copies.get_mut(&node).filter(|copy| copy.generation == generation) else {
-        return Err(refused(format!("node number {node} does not own it in generation {generation}")));
+        return Err(refused(format!("node number {node} does not own the group in generation {generation}")));
     };
     if copy.primary == primary {
         return Ok(Accepted::as_it_is());
     }
     if primary && copy.stage != CopyStage::Held {
-        return Err(refused(format!("node number {node} may not run it any more")));
+        return Err(refused(format!("the ownership of node number {node} has been revoked")));
     }
-    if primary && others >= most {
-        return Err(refused(format!("there are {others} already, and may be {most}")));
+    if primary && others >= limit {
+        return Err(refused(format!("the limit of primaries is reached ({others} of {limit})")));
     }
-    // Otherwise the node that was asked for would take the role back when it returns.
-    record.asked.take_if(|asked| forgets_move && most == 1 && *asked != node);
+    // Clear a pending move to another node. Otherwise that node would take the primary role back when it returns.
+    record.asked.take_if(|target| clears_move && limit == 1 && *target != node);
     copy.primary = primary;
     Ok(Accepted::quietly().owned())
 }
 
-/// Somebody has made sure that a node runs nothing: it is as if it had said so itself.
+/// Records that an administrator or a fence has confirmed that a node runs nothing, and releases its groups as if the
+/// node had released them itself. Has no effect if `ended` is not the node's current incarnation.
 pub(super) fn confirm_down(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     name: &NodeName,
     ended: Option<Incarnation>,
 ) -> Verdict {
     let unknown = || Rejection::UnknownNode { name: name.to_string() };
-    let former = state.evicted.iter().find(|(_, gone)| gone.name == *name).map(|(id, _)| *id);
+    let former = state.evicted.iter().find(|(_, evicted)| evicted.name == *name).map(|(id, _)| *id);
     let id = state.node_named(name).map(|(id, _)| id).or(former).ok_or_else(unknown)?;
-    let present = state.nodes.get(&id).and_then(|member| member.incarnation);
-    if ended.is_some() && present.is_some() && ended != present {
+    let current = state.nodes.get(&id).and_then(|member| member.incarnation);
+    if ended.is_some() && current.is_some() && ended != current {
         return Ok(Accepted::as_it_is());
     }
     let mut freed = Vec::new();
@@ -207,13 +208,13 @@ pub(super) fn confirm_down(
         }
     }
     let groups = if freed.is_empty() { "none".to_owned() } else { freed.join(", ") };
-    let told = NodeConfirmedDown { node: name.clone(), groups, by: asked.by() };
+    let event = NodeConfirmedDown { node: name.clone(), groups, by: ctx.by() };
     sweep(state);
-    Ok(if freed.is_empty() { Accepted::changed(told) } else { Accepted::changed(told).owned() })
+    Ok(if freed.is_empty() { Accepted::changed(event) } else { Accepted::changed(event).owned() })
 }
 
-/// Forgets groups that the file does not have any more and nobody owns. Their generations are below the
-/// last one that was given, so none is given twice.
+/// Removes the records of groups that are neither configured nor owned, and stale grace periods. A generation cannot be
+/// reused afterwards, because new generations are above the cluster-wide `last_generation`.
 pub(super) fn sweep(state: &mut ClusterState) {
     let ClusterState { spec, groups, .. } = state;
     groups.retain(|name, record: &mut GroupRecord| !record.copies.is_empty() || spec.group(name).is_some());

@@ -1,19 +1,22 @@
-//! The memory of recent requests, by which a retry is recognised.
+//! The cache of recent request outcomes, which makes retries idempotent.
+//!
+//! The cache is part of the replicated state. A cached outcome is only ever returned, never evaluated, so the
+//! explanatory text of a rejection can differ between software versions without affecting any decision.
 
 use model::RequestId;
 use model::stored::{ClusterState, Outcome};
 
-/// Requests that are remembered. A retry comes within seconds, and a cluster decides a few thousand
-/// changes a second at the very most; in a real one this is days.
+/// The number of cached outcomes. A retry arrives within seconds, and a cluster applies at most a few thousand changes
+/// per second. In a real cluster, the cache covers days.
 pub(super) const REMEMBERED: usize = 1024;
 
-/// What became of a request, if it was decided lately.
+/// Returns the outcome of `request` if it is still cached.
 pub(super) fn outcome_of(state: &ClusterState, request: RequestId) -> Option<&Outcome> {
-    // The newest is the likeliest.
-    state.recent.iter().rev().find(|(known, _)| *known == request).map(|(_, outcome)| outcome)
+    // Search from the end, because a retry is most likely to match a recent request.
+    state.recent.iter().rev().find(|(id, _)| *id == request).map(|(_, outcome)| outcome)
 }
 
-/// Remembers it, and forgets the oldest.
+/// Caches an outcome, and evicts the oldest one if the cache is full.
 pub(super) fn remember(state: &mut ClusterState, request: RequestId, outcome: Outcome) {
     state.recent.push_back((request, outcome));
     while state.recent.len() > REMEMBERED {

@@ -1,7 +1,7 @@
-//! Grace periods in which copies keep running while the daemon of their node restarts.
+//! Grace periods during which instances keep running while the daemon of their node restarts.
 //!
-//! A grace period can begin only for a copy that is not revoked, and a takeover requires the revocation. So a leader that
-//! decides a takeover has applied every grace period on which the owner relies.
+//! A grace period can begin only for an ownership that is not revoked, and a takeover requires the revocation. A leader
+//! that decides on a takeover has therefore applied every grace period on which the owner relies.
 
 use super::Accepted;
 use model::stored::{ClusterState, CopyStage, GroupRecord, RestartGrace};
@@ -14,7 +14,7 @@ pub(super) fn begin(
     incarnation: Incarnation,
     copies: &[(GroupName, Generation)],
 ) -> Accepted {
-    // A delayed request of a previous daemon must not replace the grace period of the current one.
+    // A delayed request from a previous incarnation must not replace the grace period of the current one.
     if state.nodes.get(&node).is_none_or(|member| member.incarnation != Some(incarnation)) {
         return Accepted::as_it_is();
     }
@@ -36,17 +36,17 @@ pub(super) fn end(state: &mut ClusterState, node: NodeId, groups: &[(GroupName, 
         let Some(record) = state.groups.get_mut(group) else { continue };
         if record.restart_grace.get(&node).is_some_and(|grace| grace.incarnation == *incarnation) {
             record.restart_grace.remove(&node);
-            // Later leases require this revision, so no daemon renews a gate by a grace period that has ended.
+            // Later leases require this revision, so no daemon can renew a gate under a grace period that has ended.
             accepted = Accepted::quietly().owned();
         }
     }
     accepted
 }
 
-/// Whether the node is expected back at `now`, so that its copy must not be revoked yet.
+/// Returns whether the node is still expected to return at `now`, in which case its ownership must not be revoked yet.
 ///
-/// This compares the wall clocks of two nodes. An error only delays a takeover or interrupts the group: the wait for the
-/// takeover includes the grace period in any case.
+/// This compares the wall clocks of two nodes. Clock skew can only delay a takeover or interrupt the group, because the
+/// takeover delay always includes the grace period.
 pub(super) fn defers_revocation(
     record: &GroupRecord,
     node: NodeId,

@@ -1,8 +1,8 @@
-//! Rollouts: one at a time, one node at a time, one stage after the other.
+//! Rollouts. At most one is active, and it processes one node at a time, stage by stage.
 //!
-//! Whoever proposes a change says from which stage it comes, so that one who has missed something changes nothing.
-//! That a node may begin (nobody else is away, nobody installs) is its proposer's to know; that no second one begins is
-//! held here.
+//! A proposal names the stage that it advances from, so a proposer with an outdated view changes nothing. The proposer
+//! decides whether a node may start (no other node is unavailable or installing packages). This module enforces that
+//! no second node starts.
 
 use super::{Accepted, Asked, Verdict, components};
 use events::{
@@ -16,13 +16,13 @@ use model::{NodeId, RolloutId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A reason is a line or two.
+/// The maximum length of a failure reason or remark, in characters.
 const REASON_MAX: usize = 1_000;
 
-/// So many remarks are kept.
+/// The maximum number of remarks per rollout.
 const REMARKS_MAX: usize = 64;
 
-/// A rollout that somebody asks for.
+/// The parameters of a requested rollout.
 pub(super) struct NewRollout<'a> {
     pub(super) purpose: &'a RolloutPurpose,
     pub(super) target: Option<&'a Arc<SignedBaseline>>,
@@ -30,32 +30,32 @@ pub(super) struct NewRollout<'a> {
     pub(super) soak_s: u64,
 }
 
-pub(super) fn start(state: &mut ClusterState, asked: &Asked, wanted: &NewRollout<'_>) -> Verdict {
-    let NewRollout { purpose, target, order, soak_s } = *wanted;
+pub(super) fn start(state: &mut ClusterState, ctx: &Asked, new: &NewRollout<'_>) -> Verdict {
+    let NewRollout { purpose, target, order, soak_s } = *new;
     refuse_second(state)?;
     if let Some(target) = target {
         components::follows(state, target)?;
     } else if state.baselines.is_empty() {
-        return Err(none("nothing was validated yet, so there is nothing to bring nodes to"));
+        return Err(none("no baseline has been captured, so the rollout has no target"));
     }
     let distinct: BTreeSet<NodeId> = order.iter().copied().collect();
     if distinct.len() != order.len() || order.is_empty() {
-        return Err(none("a rollout is for some nodes, each of them once"));
+        return Err(none("a rollout requires at least one node, and each node can be listed only once"));
     }
-    if let Some(stranger) = order.iter().find(|id| !state.nodes.contains_key(id)) {
-        return Err(Rejection::UnknownNode { name: format!("number {stranger}") });
+    if let Some(unknown) = order.iter().find(|id| !state.nodes.contains_key(id)) {
+        return Err(Rejection::UnknownNode { name: format!("number {unknown}") });
     }
     let before = state.rollout.as_ref().map_or(0, |rollout| rollout.id.0);
     let id = RolloutId(before.saturating_add(1));
     let nodes: Vec<&str> = order.iter().filter_map(|id| Some(state.nodes.get(id)?.name.as_str())).collect();
-    let told =
-        RolloutBegun { rollout: id.0, purpose: purpose.to_string(), nodes: nodes.join(", "), by: asked.by() };
+    let event =
+        RolloutBegun { rollout: id.0, purpose: purpose.to_string(), nodes: nodes.join(", "), by: ctx.by() };
     state.rollout = Some(RolloutRecord {
         id,
         purpose: purpose.clone(),
         target: target.cloned(),
-        started: asked.at,
-        by: asked.by(),
+        started: ctx.at,
+        by: ctx.by(),
         order: order.to_vec(),
         soak_s,
         done: BTreeSet::new(),
@@ -63,10 +63,10 @@ pub(super) fn start(state: &mut ClusterState, asked: &Asked, wanted: &NewRollout
         state: RolloutState::Running,
         remarks: BTreeSet::new(),
     });
-    Ok(Accepted::changed(told))
+    Ok(Accepted::changed(event))
 }
 
-/// Nobody else may change what nodes are brought to.
+/// Fails while a rollout is active, because no other command may change the target baseline of the nodes.
 pub(super) fn refuse_second(state: &ClusterState) -> Result<(), Rejection> {
     match &state.rollout {
         Some(rollout) if !rollout.is_over() => Err(Rejection::RolloutUnderWay {
@@ -88,11 +88,11 @@ fn name(state: &ClusterState, node: NodeId) -> String {
 
 pub(super) fn advance(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     id: RolloutId,
     change: &RolloutChange,
 ) -> Verdict {
-    let of_node = match change {
+    let display_name = match change {
         RolloutChange::Begin { node }
         | RolloutChange::Skip { node }
         | RolloutChange::Pass { node, .. }
@@ -101,49 +101,49 @@ pub(super) fn advance(
     };
     let members: BTreeSet<NodeId> = state.nodes.keys().copied().collect();
     let rollout = state.rollout.as_mut().filter(|rollout| rollout.id == id && !rollout.is_over());
-    let rollout = rollout.ok_or_else(|| none(&format!("rollout {id} is over")))?;
+    let rollout = rollout.ok_or_else(|| none(&format!("rollout {id} has already ended")))?;
     match change {
-        RolloutChange::Begin { node } => begin(rollout, asked, *node, of_node, &members),
+        RolloutChange::Begin { node } => begin(rollout, ctx, *node, display_name, &members),
         RolloutChange::Skip { node } => {
             turn(rollout, *node, RolloutStage::Preparing)?;
             rollout.turn = None;
             rollout.done.insert(*node);
-            Ok(Accepted::changed(RolloutNodeDone { rollout: id.0, node: of_node }))
+            Ok(Accepted::changed(RolloutNodeDone { rollout: id.0, node: display_name }))
         }
         RolloutChange::Pass { node, stage, tries, remarks } => {
-            let room = REMARKS_MAX.saturating_sub(rollout.remarks.len());
-            let short = |remark: &String| remark.chars().take(REASON_MAX).collect::<String>();
-            let verdict = pass(rollout, asked, *node, *stage, of_node)?;
+            let capacity = REMARKS_MAX.saturating_sub(rollout.remarks.len());
+            let truncate = |remark: &String| remark.chars().take(REASON_MAX).collect::<String>();
+            let accepted = pass(rollout, ctx, *node, *stage, display_name)?;
             if let Some(turn) = &mut rollout.turn {
                 turn.tries.extend(tries.iter().cloned());
             }
-            rollout.remarks.extend(remarks.iter().take(room).map(short));
-            Ok(verdict)
+            rollout.remarks.extend(remarks.iter().take(capacity).map(truncate));
+            Ok(accepted)
         }
-        RolloutChange::Fail { node, failure } => fail(rollout, asked, *node, failure, of_node),
-        RolloutChange::Finish => finish(state, asked),
+        RolloutChange::Fail { node, failure } => fail(rollout, ctx, *node, failure, display_name),
+        RolloutChange::Finish => finish(state, ctx),
     }
 }
 
 fn begin(
     rollout: &mut RolloutRecord,
-    asked: &Asked,
+    ctx: &Asked,
     node: NodeId,
     name: String,
     members: &BTreeSet<NodeId>,
 ) -> Verdict {
     if rollout.state != RolloutState::Running || rollout.turn.is_some() {
-        return Err(none(&format!("rollout {} begins no other node now", rollout.id)));
+        return Err(none(&format!("rollout {} cannot start on another node now", rollout.id)));
     }
     if !rollout.order.contains(&node) || rollout.done.contains(&node) || !members.contains(&node) {
-        return Err(none(&format!("rollout {} is not for {name}, or it has come to it already", rollout.id)));
+        return Err(none(&format!("rollout {} does not include {name} or has completed it", rollout.id)));
     }
     let (tries, failed) = (BTreeSet::new(), None);
-    rollout.turn = Some(RolloutTurn { node, stage: RolloutStage::Preparing, since: asked.at, tries, failed });
+    rollout.turn = Some(RolloutTurn { node, stage: RolloutStage::Preparing, since: ctx.at, tries, failed });
     Ok(Accepted::changed(RolloutNodeBegins { rollout: rollout.id.0, node: name }))
 }
 
-/// The turn of this node, at this stage.
+/// Returns the current turn if it belongs to `node` and is at `stage`.
 fn turn(
     rollout: &mut RolloutRecord,
     node: NodeId,
@@ -151,12 +151,12 @@ fn turn(
 ) -> Result<&mut RolloutTurn, Rejection> {
     let id = rollout.id;
     let turn = rollout.turn.as_mut().filter(|turn| turn.node == node && turn.stage == stage);
-    turn.ok_or_else(|| none(&format!("rollout {id} is not at that stage of that node")))
+    turn.ok_or_else(|| none(&format!("rollout {id} is not at the given stage on the given node")))
 }
 
 fn pass(
     rollout: &mut RolloutRecord,
-    asked: &Asked,
+    ctx: &Asked,
     node: NodeId,
     stage: RolloutStage,
     name: String,
@@ -176,136 +176,136 @@ fn pass(
         RolloutStage::RollingBack => {
             let failure = turn.failed.take();
             rollout.turn = None;
-            return Ok(went_back(rollout, asked, node, failure));
+            return Ok(went_back(rollout, ctx, node, failure));
         }
     };
-    (turn.stage, turn.since) = (next, asked.at);
+    (turn.stage, turn.since) = (next, ctx.at);
     Ok(Accepted::quietly())
 }
 
 fn went_back(
     rollout: &mut RolloutRecord,
-    asked: &Asked,
+    ctx: &Asked,
     node: NodeId,
     failure: Option<RolloutFailure>,
 ) -> Accepted {
     match (&rollout.state, failure) {
         (RolloutState::Aborting { by }, _) => {
             let by = by.clone();
-            aborted(rollout, asked, by)
+            aborted(rollout, ctx, by)
         }
         (_, Some(failure)) => {
-            rollout.state = RolloutState::Failed { node, failure, at: asked.at };
+            rollout.state = RolloutState::Failed { node, failure, at: ctx.at };
             Accepted::quietly()
         }
-        // Nothing goes back without a reason.
+        // Not expected: a rollback always has a recorded failure.
         (_, None) => Accepted::quietly(),
     }
 }
 
 fn fail(
     rollout: &mut RolloutRecord,
-    asked: &Asked,
+    ctx: &Asked,
     node: NodeId,
     failure: &RolloutFailure,
     name: String,
 ) -> Verdict {
-    let (id, goes_back) = (rollout.id.0, rollout.target.is_some());
+    let (id, has_target) = (rollout.id.0, rollout.target.is_some());
     let stage = failure.stage;
     let turn = turn(rollout, node, stage)?;
     let failure = RolloutFailure { stage, reason: failure.reason.chars().take(REASON_MAX).collect() };
-    let told = RolloutNodeFailed {
+    let event = RolloutNodeFailed {
         rollout: id,
         node: name,
         stage: stage.to_string(),
         reason: failure.reason.clone(),
     };
     match stage {
-        // What was there before is not there again: it stays out of use, until somebody has it tried again.
+        // The rollback failed. The node stays out of service until an administrator retries it.
         RolloutStage::RollingBack => {
-            (turn.since, turn.failed) = (asked.at, Some(failure.clone()));
-            rollout.state = RolloutState::Failed { node, failure, at: asked.at };
+            (turn.since, turn.failed) = (ctx.at, Some(failure.clone()));
+            rollout.state = RolloutState::Failed { node, failure, at: ctx.at };
         }
-        // Nothing has changed, or what has changed is what every node should have.
-        RolloutStage::Preparing | RolloutStage::Draining => ended(rollout, asked, node, failure),
-        _ if !goes_back => ended(rollout, asked, node, failure),
+        // No rollback is needed: either nothing has changed, or the changes match the current baseline.
+        RolloutStage::Preparing | RolloutStage::Draining => ended(rollout, ctx, node, failure),
+        _ if !has_target => ended(rollout, ctx, node, failure),
         _ => {
-            (turn.stage, turn.since, turn.failed) = (RolloutStage::RollingBack, asked.at, Some(failure));
+            (turn.stage, turn.since, turn.failed) = (RolloutStage::RollingBack, ctx.at, Some(failure));
         }
     }
-    Ok(Accepted::changed(told))
+    Ok(Accepted::changed(event))
 }
 
-fn ended(rollout: &mut RolloutRecord, asked: &Asked, node: NodeId, failure: RolloutFailure) {
+fn ended(rollout: &mut RolloutRecord, ctx: &Asked, node: NodeId, failure: RolloutFailure) {
     rollout.turn = None;
     rollout.state = match &rollout.state {
-        RolloutState::Aborting { by } => RolloutState::Aborted { by: by.clone(), at: asked.at },
-        _ => RolloutState::Failed { node, failure, at: asked.at },
+        RolloutState::Aborting { by } => RolloutState::Aborted { by: by.clone(), at: ctx.at },
+        _ => RolloutState::Failed { node, failure, at: ctx.at },
     };
 }
 
-fn finish(state: &mut ClusterState, asked: &Asked) -> Verdict {
+fn finish(state: &mut ClusterState, ctx: &Asked) -> Verdict {
     let members: BTreeSet<NodeId> = state.nodes.keys().copied().collect();
-    let Some(rollout) = &state.rollout else { return Err(none("there is no rollout")) };
-    let is_left = |node: &&NodeId| members.contains(node) && !rollout.done.contains(node);
+    let Some(rollout) = &state.rollout else { return Err(none("no rollout exists")) };
+    let is_pending = |node: &&NodeId| members.contains(node) && !rollout.done.contains(node);
     if rollout.state != RolloutState::Running
         || rollout.turn.is_some()
-        || rollout.order.iter().find(is_left).is_some()
+        || rollout.order.iter().find(is_pending).is_some()
     {
-        return Err(none(&format!("rollout {} has not come to every node", rollout.id)));
+        return Err(none(&format!("rollout {} has not completed on all nodes", rollout.id)));
     }
     let (id, purpose, target) = (rollout.id.0, rollout.purpose.to_string(), rollout.target.clone());
     let mut accepted = match target {
-        Some(target) => components::put(state, asked, &target)?,
+        Some(target) => components::put(state, ctx, &target)?,
         None => Accepted::quietly(),
     };
     if let Some(rollout) = &mut state.rollout {
-        rollout.state = RolloutState::Finished { at: asked.at };
-        // It is the present baseline now.
+        rollout.state = RolloutState::Finished { at: ctx.at };
+        // The target is now the current baseline.
         rollout.target = None;
     }
     accepted.notices.push(RolloutEnded { rollout: id, purpose, outcome: "finished".to_owned() }.into());
     Ok(accepted)
 }
 
-pub(super) fn control(state: &mut ClusterState, asked: &Asked, control: RolloutControl) -> Verdict {
+pub(super) fn control(state: &mut ClusterState, ctx: &Asked, control: RolloutControl) -> Verdict {
     let rollout = state.rollout.as_mut().filter(|rollout| !rollout.is_over());
     let rollout = rollout.ok_or_else(|| none("no rollout is under way"))?;
-    let by = asked.by();
-    let told =
+    let by = ctx.by();
+    let control_event =
         |what: &str, by: String| RolloutControlled { rollout: rollout.id.0, what: what.to_owned(), by };
     match (control, &rollout.state) {
-        (_, RolloutState::Aborting { .. }) => Err(none("it is being aborted already")),
+        (_, RolloutState::Aborting { .. }) => Err(none("the rollout is already being aborted")),
         (RolloutControl::Pause, RolloutState::Running) => {
-            let told = told("paused", by.clone());
+            let event = control_event("paused", by.clone());
             rollout.state = RolloutState::Paused { by };
-            Ok(Accepted::changed(told))
+            Ok(Accepted::changed(event))
         }
         (RolloutControl::Resume, RolloutState::Paused { .. } | RolloutState::Failed { .. }) => {
-            let told = told("resumed", by);
+            let event = control_event("resumed", by);
             rollout.state = RolloutState::Running;
-            Ok(Accepted::changed(told))
+            Ok(Accepted::changed(event))
         }
         (RolloutControl::Pause | RolloutControl::Resume, _) => Ok(Accepted::as_it_is()),
         (RolloutControl::Abort, _) => {
-            let told = told("aborted", by.clone());
-            let goes_back = rollout.target.is_some();
+            let event = control_event("aborted", by.clone());
+            let has_target = rollout.target.is_some();
             match &mut rollout.turn {
                 Some(turn) if turn.stage == RolloutStage::RollingBack => {
                     rollout.state = RolloutState::Aborting { by };
-                    Ok(Accepted::changed(told))
+                    Ok(Accepted::changed(event))
                 }
-                Some(turn) if goes_back && turn.stage > RolloutStage::Draining => {
+                Some(turn) if has_target && turn.stage > RolloutStage::Draining => {
                     let reason = format!("aborted by {by}");
                     turn.failed = Some(RolloutFailure { stage: turn.stage, reason });
-                    (turn.stage, turn.since) = (RolloutStage::RollingBack, asked.at);
+                    (turn.stage, turn.since) = (RolloutStage::RollingBack, ctx.at);
                     rollout.state = RolloutState::Aborting { by };
-                    Ok(Accepted::changed(told))
+                    Ok(Accepted::changed(event))
                 }
                 _ => {
                     rollout.turn = None;
-                    let mut accepted = aborted(rollout, asked, by);
-                    accepted.notices.insert(0, told.into());
+                    let mut accepted = aborted(rollout, ctx, by);
+                    accepted.notices.insert(0, event.into());
                     Ok(accepted)
                 }
             }
@@ -313,22 +313,22 @@ pub(super) fn control(state: &mut ClusterState, asked: &Asked, control: RolloutC
     }
 }
 
-fn aborted(rollout: &mut RolloutRecord, asked: &Asked, by: String) -> Accepted {
-    rollout.state = RolloutState::Aborted { by, at: asked.at };
+fn aborted(rollout: &mut RolloutRecord, ctx: &Asked, by: String) -> Accepted {
+    rollout.state = RolloutState::Aborted { by, at: ctx.at };
     let (id, purpose) = (rollout.id.0, rollout.purpose.to_string());
     Accepted::changed(RolloutEnded { rollout: id, purpose, outcome: "aborted".to_owned() })
 }
 
-/// A node is no member any more. If it was the one that was still to go back, nothing is left to be waited for.
-pub(super) fn without(state: &mut ClusterState, asked: &Asked, node: NodeId) {
-    // What is over is history, and says who was there then.
+/// Removes an evicted node from the active rollout. If an abort was waiting for that node's rollback, it completes.
+pub(super) fn without(state: &mut ClusterState, ctx: &Asked, node: NodeId) {
+    // A rollout that has ended is a historical record, and keeps its original list of nodes.
     let Some(rollout) = state.rollout.as_mut().filter(|rollout| !rollout.is_over()) else { return };
     rollout.order.retain(|id| *id != node);
     rollout.done.remove(&node);
     if rollout.turn.as_ref().is_some_and(|turn| turn.node == node) {
         rollout.turn = None;
         if let RolloutState::Aborting { by } = &rollout.state {
-            rollout.state = RolloutState::Aborted { by: by.clone(), at: asked.at };
+            rollout.state = RolloutState::Aborted { by: by.clone(), at: ctx.at };
         }
     }
 }

@@ -5,14 +5,14 @@ use events::TokenCreated;
 use model::stored::{ClusterState, Rejection, TokenRecord};
 use model::{NodeName, Timestamp, TokenId};
 
-/// Tokens there may be, refusable ones included. More would be a script that ran wild; each costs
-/// every snapshot some 200 bytes.
+/// The maximum number of stored tokens, including used and expired ones. More would indicate a runaway script. Each
+/// token adds about 200 bytes to every snapshot.
 pub(super) const TOKENS_MAX: usize = 1_000;
 
-/// How long after its expiry a token is kept, so that its refusal can be explained.
+/// How long a token is retained after it expires, in milliseconds, so that its rejection can be explained.
 pub(super) const EXPLAINED_MS: u64 = 7 * 86_400_000;
 
-/// A token to be made.
+/// The parameters of a new token.
 pub(super) struct NewToken<'a> {
     pub(super) id: TokenId,
     pub(super) secret_hash: &'a str,
@@ -21,27 +21,27 @@ pub(super) struct NewToken<'a> {
     pub(super) witness: bool,
 }
 
-pub(super) fn create(state: &mut ClusterState, asked: &Asked, new: &NewToken) -> Verdict {
+pub(super) fn create(state: &mut ClusterState, ctx: &Asked, new: &NewToken) -> Verdict {
     let NewToken { id: token, secret_hash, node, expires, witness } = *new;
-    let forgotten =
-        |token: &TokenRecord| token.expires.unix_ms().saturating_add(EXPLAINED_MS) < asked.at.unix_ms();
-    let kept = state.tokens.values().filter(|token| !forgotten(token)).count();
+    let is_obsolete =
+        |token: &TokenRecord| token.expires.unix_ms().saturating_add(EXPLAINED_MS) < ctx.at.unix_ms();
+    let kept = state.tokens.values().filter(|token| !is_obsolete(token)).count();
     if kept >= TOKENS_MAX {
         return Err(Rejection::TooMany { what: "join tokens".to_owned(), most: TOKENS_MAX as u64 });
     }
-    if state.tokens.get(&token).is_some_and(|there| !forgotten(there)) {
+    if state.tokens.get(&token).is_some_and(|existing| !is_obsolete(existing)) {
         return Err(Rejection::TokenExists);
     }
-    state.tokens.retain(|_, token| !forgotten(token));
+    state.tokens.retain(|_, token| !is_obsolete(token));
     let record = TokenRecord {
         secret_hash: secret_hash.to_owned(),
         node: node.cloned(),
-        created: asked.at,
-        by: asked.by(),
+        created: ctx.at,
+        by: ctx.by(),
         expires,
         used: None,
         witness,
     };
     state.tokens.insert(token, record);
-    Ok(Accepted::changed(TokenCreated { token, node: node.cloned(), expires, by: asked.by() }))
+    Ok(Accepted::changed(TokenCreated { token, node: node.cloned(), expires, by: ctx.by() }))
 }

@@ -1,4 +1,4 @@
-//! Third votes that are kept in places, by the commands that set them.
+//! Commands for passive tiebreakers, whose vote is a record in shared storage.
 
 use super::{Accepted, Asked, Verdict};
 use events::ThirdVoteSet;
@@ -9,15 +9,15 @@ use model::stored::{
 use model::{NodeId, NodeName};
 use std::collections::BTreeMap;
 
-/// The name by which people meet a place among the voters.
+/// The member name under which a passive tiebreaker is listed among the voters.
 const NAME: &str = "third-vote";
 
-/// Stored in the record of a place, which runs no software. It must not follow the version of this software: every
-/// release has to apply the command to the same state.
+/// The protocol range that is stored for a passive tiebreaker, which runs no software. It must not depend on the
+/// version of this software, because every release must produce the same state from the command.
 const PLACE_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, max: 2 };
 
-/// Makes a place a voter, with a number of its own. A former place loses its vote.
-pub(super) fn set(state: &mut ClusterState, asked: &Asked, place: &VotePlace) -> Verdict {
+/// Adds a passive tiebreaker as a member with a new node ID, and evicts the previous one.
+pub(super) fn set(state: &mut ClusterState, ctx: &Asked, place: &VotePlace) -> Verdict {
     if state.vote_place().is_some_and(|(_, known)| known.record == place.record) {
         return Ok(Accepted::as_it_is());
     }
@@ -32,18 +32,18 @@ pub(super) fn set(state: &mut ClusterState, asked: &Asked, place: &VotePlace) ->
     }
     let former: Vec<NodeId> = state.vote_place().map(|(id, _)| id).into_iter().collect();
     for id in former {
-        super::members::retire(state, asked, id);
+        super::members::retire(state, ctx, id);
     }
     let id = state.last_node.next();
     state.last_node = id;
     let record = NodeRecord {
         name,
         endpoints: Vec::new(),
-        // Every member has one of its own; nobody can show this one.
+        // Every member needs a unique value. No real certificate can match this one.
         certificate: format!("record {}", place.record),
         protocol: PLACE_PROTOCOL,
         software: SoftwareVersion(String::new()),
-        joined: asked.at,
+        joined: ctx.at,
         confirmed: true,
         token: None,
         incarnation: None,
@@ -55,10 +55,10 @@ pub(super) fn set(state: &mut ClusterState, asked: &Asked, place: &VotePlace) ->
         place: Some(place.clone()),
     };
     state.witnesses.insert(id, record);
-    Ok(Accepted::changed(ThirdVoteSet { place: place.at.clone(), by: asked.by() }).with_node(id))
+    Ok(Accepted::changed(ThirdVoteSet { place: place.at.clone(), by: ctx.by() }).with_node(id))
 }
 
-/// Notes that the record of a place has a higher number.
+/// Raises the sequence number that the tiebreaker's vote record must have. The number never decreases.
 pub(super) fn number(state: &mut ClusterState, node: NodeId, number: u64) -> Verdict {
     let place = state.witnesses.get_mut(&node).and_then(|record| record.place.as_mut());
     let place = place.ok_or_else(|| Rejection::UnknownNode { name: format!("number {node}") })?;

@@ -1,14 +1,14 @@
-//! The wanted state of groups and nodes, and their failures.
+//! The desired state of groups and nodes, and the failure history of groups.
 
 use super::{Accepted, Asked, Verdict};
 use events::{FailuresCleared, GroupMoveRequested, GroupWanted, MaintenanceChanged, NodeIntentChanged};
 use model::stored::{ClusterState, FailureRecord, GroupChange, GroupRecord, NodeIntent, Rejection};
 use model::{GroupName, NodeId, NodeName, ResourceName};
 
-/// So many failures of a group are remembered: more than any limit that somebody would set.
+/// The number of failures that are retained per group. It exceeds any practical failure limit.
 const FAILURES_MAX: usize = 64;
 
-/// A reason is a line.
+/// The maximum length of a failure reason, in characters.
 const REASON_MAX: usize = 300;
 
 pub(super) fn record_failure(
@@ -16,7 +16,7 @@ pub(super) fn record_failure(
     group: &GroupName,
     mut failure: FailureRecord,
 ) -> Accepted {
-    // Of a group that nobody has any more it says nothing to anybody.
+    // Ignore failures of a group that is no longer configured.
     if state.spec.group(group).is_none() {
         return Accepted::as_it_is();
     }
@@ -33,7 +33,7 @@ pub(super) fn record_failure(
 
 pub(super) fn clear_failures(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     group: &GroupName,
     resource: Option<&ResourceName>,
     node: Option<NodeId>,
@@ -45,8 +45,8 @@ pub(super) fn clear_failures(
         resource.is_some_and(|resource| failure.resource != *resource)
             || node.is_some_and(|node| failure.node != node)
     });
-    // What it was moved for is forgotten with the last failure: whoever clears the one resource that failed
-    // means that the group is to be tried again.
+    // Clear the failover history together with the last failure: an administrator who clears the only failed resource
+    // expects the group to be retried.
     if (resource.is_none() && node.is_none()) || (before.0 > 0 && record.failures.is_empty()) {
         record.failovers.clear();
     }
@@ -54,12 +54,12 @@ pub(super) fn clear_failures(
         return Ok(Accepted::as_it_is());
     }
     let what = resource.map_or_else(|| group.to_string(), |resource| format!("{group}/{resource}"));
-    Ok(Accepted::changed(FailuresCleared { what, by: asked.by() }))
+    Ok(Accepted::changed(FailuresCleared { what, by: ctx.by() }))
 }
 
 pub(super) fn set_group(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     group: &GroupName,
     change: &GroupChange,
 ) -> Verdict {
@@ -73,8 +73,8 @@ pub(super) fn set_group(
     };
     let record = state.groups.entry(group.clone()).or_default();
     let before = record.clone();
-    let (group, by) = (group.clone(), asked.by());
-    let told: events::Draft = match change {
+    let (group, by) = (group.clone(), ctx.by());
+    let event: events::Draft = match change {
         GroupChange::Online => {
             record.wanted_offline = false;
             GroupWanted { group, wanted: "online".to_owned(), by }.into()
@@ -90,14 +90,14 @@ pub(super) fn set_group(
         }
         GroupChange::Move(name) => {
             record.asked = to;
-            let to = name.as_ref().map_or_else(|| "wherever it should be".to_owned(), ToString::to_string);
+            let to = name.as_ref().map_or_else(|| "a node that the cluster selects".to_owned(), ToString::to_string);
             GroupMoveRequested { group, to, by }.into()
         }
     };
-    Ok(if *record == before { as_it_was(state, &before) } else { Accepted::changed(told) })
+    Ok(if *record == before { as_it_was(state, &before) } else { Accepted::changed(event) })
 }
 
-/// A record that says nothing need not be there.
+/// Returns an unchanged result, after removing the empty record that the command may have inserted.
 fn as_it_was(state: &mut ClusterState, before: &GroupRecord) -> Accepted {
     if *before == GroupRecord::default() {
         state.groups.retain(|_, record| record != before);
@@ -107,7 +107,7 @@ fn as_it_was(state: &mut ClusterState, before: &GroupRecord) -> Accepted {
 
 pub(super) fn set_intent(
     state: &mut ClusterState,
-    asked: &Asked,
+    ctx: &Asked,
     name: &NodeName,
     intent: NodeIntent,
 ) -> Verdict {
@@ -123,16 +123,16 @@ pub(super) fn set_intent(
         NodeIntent::Paused => "paused",
         NodeIntent::Draining => "drained",
     };
-    let told = NodeIntentChanged { node: name.clone(), wanted: wanted.to_owned(), by: asked.by() };
-    Ok(Accepted::changed(told))
+    let event = NodeIntentChanged { node: name.clone(), wanted: wanted.to_owned(), by: ctx.by() };
+    Ok(Accepted::changed(event))
 }
 
-pub(super) fn set_maintenance(state: &mut ClusterState, asked: &Asked, on: bool) -> Accepted {
+pub(super) fn set_maintenance(state: &mut ClusterState, ctx: &Asked, on: bool) -> Accepted {
     if state.maintenance == on {
         return Accepted::as_it_is();
     }
     state.maintenance = on;
-    Accepted::changed(MaintenanceChanged { what: "the cluster".to_owned(), on, by: asked.by() })
+    Accepted::changed(MaintenanceChanged { what: "the cluster".to_owned(), on, by: ctx.by() })
 }
 
 fn check_group_exists(state: &ClusterState, group: &GroupName) -> Result<(), Rejection> {

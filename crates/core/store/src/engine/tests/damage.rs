@@ -1,4 +1,4 @@
-//! Damaged, cut and foreign files: refused by name and left as they were, or read as what they were.
+//! A damaged, truncated or foreign file is either rejected and left unchanged, or opened with its original contents.
 
 use super::support::{NODE, RecordedNotices, form, formed, proposal, start, token, write};
 use crate::engine::open::{Marker, tables};
@@ -14,60 +14,60 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// Bits flipped, each in a fresh copy. Enough to meet every kind of page many times over.
+/// The number of random bit flips, each in a fresh copy. This is enough to hit every kind of page many times.
 const FLIPS: u64 = 600;
 
 struct Made {
     folder: TempDir,
-    /// Closed in order.
+    /// The file after a graceful shutdown.
     closed: Vec<u8>,
-    /// As a power cut would leave it.
+    /// The file as a power failure would leave it.
     cut: Vec<u8>,
-    /// What the file held after each write, the newest last.
+    /// The contents of the file after each of the last writes, oldest first.
     contents: Vec<String>,
 }
 
 async fn make() -> Made {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("cluster.db");
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("cluster.db");
     let engine = formed(&path, &Arc::new(RecordedNotices::default())).await;
     let mut contents = Vec::new();
     for number in 1..=130 {
         write(&engine, token(number)).await;
     }
-    // Let the commit pointer be written, then look at every state that there is to fall back to.
+    // Wait for the commit pointer to be written, and record every state that recovery could fall back to.
     let mut cut = Vec::new();
     for number in 200..=204 {
         write(&engine, token(number)).await;
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
         cut = std::fs::read(&path).unwrap();
-        contents.push(content(&put(&folder, &cut)).unwrap());
+        contents.push(content(&put(&dir, &cut)).unwrap());
     }
     engine.shutdown().await;
     let closed = std::fs::read(&path).unwrap();
-    Made { folder, closed, cut, contents }
+    Made { folder: dir, closed, cut, contents }
 }
 
-fn put(folder: &TempDir, bytes: &[u8]) -> PathBuf {
-    let path = folder.path().join("damaged.db");
+fn put(dir: &TempDir, bytes: &[u8]) -> PathBuf {
+    let path = dir.path().join("damaged.db");
     std::fs::write(&path, bytes).unwrap();
     path
 }
 
-/// Everything that the store would work with.
+/// Opens the file and formats all the contents that the engine would use.
 fn content(path: &Path) -> Result<String, OpenError> {
     let OpenStore { disk, log, snapshot, .. } = open_file(path, NODE, IfMissing::Refuse)?;
     let entries = disk.entries(0..u64::MAX).unwrap();
-    // The commit pointer may be behind, so it is no part of what must be the same.
+    // The commit pointer is allowed to lag, so it is excluded from the comparison.
     Ok(format!("{:?} {:?} {:?} {snapshot:?} {entries:?}", log.last, log.purged, log.vote))
 }
 
-/// Whether it was refused. If so, the file is as it was.
-fn refused(folder: &TempDir, bytes: &[u8], allowed: &BTreeSet<&str>, what: &str) -> bool {
-    let path = put(folder, bytes);
+/// Returns whether the file was rejected. A rejected file must be unchanged, and an opened one must match `allowed`.
+fn refused(dir: &TempDir, bytes: &[u8], allowed: &BTreeSet<&str>, what: &str) -> bool {
+    let path = put(dir, bytes);
     match content(&path) {
         Ok(content) => {
-            assert!(allowed.contains(content.as_str()), "{what}: opened with another content");
+            assert!(allowed.contains(content.as_str()), "{what}: opened with different contents");
             false
         }
         Err(error) => {
@@ -79,7 +79,7 @@ fn refused(folder: &TempDir, bytes: &[u8], allowed: &BTreeSet<&str>, what: &str)
     }
 }
 
-/// A fixed sequence, so that a failure can be looked at again.
+/// Returns a fixed pseudo-random sequence, so that failures are reproducible.
 fn numbers() -> impl Iterator<Item = u64> {
     let mut state = 0x5eed_u64;
     std::iter::repeat_with(move || {
@@ -96,43 +96,43 @@ fn flipped(bytes: &[u8], bit: u64) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_flipped_bit_in_a_file_that_was_closed_is_refused_or_was_in_no_use() {
-    let made = make().await;
-    let allowed = BTreeSet::from([made.contents.last().unwrap().as_str()]);
-    assert!(!refused(&made.folder, &made.closed, &allowed, "undamaged"));
-    let bits = made.closed.len() as u64 * 8;
-    // The header too, bit by bit: it decides which of two commits is believed.
+    let fixture = make().await;
+    let allowed = BTreeSet::from([fixture.contents.last().unwrap().as_str()]);
+    assert!(!refused(&fixture.folder, &fixture.closed, &allowed, "undamaged"));
+    let bits = fixture.closed.len() as u64 * 8;
+    // Also flip bits throughout the header, which determines which of two commits is used.
     let header = (0..512 * 8).step_by(5);
     let mut refusals = 0;
     for bit in header.chain(numbers().take(FLIPS as usize).map(|n| n % bits)) {
         let what = format!("bit {bit} of {bits} flipped");
-        refusals += u64::from(refused(&made.folder, &flipped(&made.closed, bit), &allowed, &what));
+        refusals += u64::from(refused(&fixture.folder, &flipped(&fixture.closed, bit), &allowed, &what));
     }
-    assert!(refusals > FLIPS / 10, "only {refusals} were refused: the flips met nothing");
+    assert!(refusals > FLIPS / 10, "only {refusals} files were rejected; the flips missed the data");
 }
 
 #[tokio::test]
 async fn a_flipped_bit_in_a_file_that_was_not_closed_falls_back_by_at_most_one_write() {
-    let made = make().await;
-    let allowed: BTreeSet<&str> = made.contents.iter().rev().take(2).map(String::as_str).collect();
-    assert!(!refused(&made.folder, &made.cut, &allowed, "undamaged"));
-    let bits = made.cut.len() as u64 * 8;
+    let fixture = make().await;
+    let allowed: BTreeSet<&str> = fixture.contents.iter().rev().take(2).map(String::as_str).collect();
+    assert!(!refused(&fixture.folder, &fixture.cut, &allowed, "undamaged"));
+    let bits = fixture.cut.len() as u64 * 8;
     let header = (0..512 * 8).step_by(5);
     for bit in header.chain(numbers().take(FLIPS as usize).map(|n| n % bits)) {
         let what = format!("bit {bit} of {bits} flipped");
-        refused(&made.folder, &flipped(&made.cut, bit), &allowed, &what);
+        refused(&fixture.folder, &flipped(&fixture.cut, bit), &allowed, &what);
     }
 }
 
 #[tokio::test]
 async fn a_cut_file_is_refused_at_every_length() {
-    let made = make().await;
-    let allowed = made.contents.iter().rev().take(2).map(String::as_str).collect();
-    for (bytes, how) in [(&made.closed, "closed"), (&made.cut, "not closed")] {
+    let fixture = make().await;
+    let allowed = fixture.contents.iter().rev().take(2).map(String::as_str).collect();
+    for (bytes, how) in [(&fixture.closed, "closed"), (&fixture.cut, "not closed")] {
         let len = bytes.len();
         let short = (0..64).chain((0..len).step_by(len / 97)).chain(len - 64..len);
         for at in short {
             let what = format!("{how}, cut at {at} of {len}");
-            let was_refused = refused(&made.folder, &bytes[..at], &allowed, &what);
+            let was_refused = refused(&fixture.folder, &bytes[..at], &allowed, &what);
             assert!(was_refused || at > len / 2, "{what}: opened");
         }
     }
@@ -140,35 +140,35 @@ async fn a_cut_file_is_refused_at_every_length() {
 
 #[tokio::test]
 async fn a_zeroed_sector_is_refused_or_was_in_no_use() {
-    let made = make().await;
-    let allowed = BTreeSet::from([made.contents.last().unwrap().as_str()]);
-    for at in (0..made.closed.len()).step_by(512) {
-        let mut zeroed = made.closed.clone();
+    let fixture = make().await;
+    let allowed = BTreeSet::from([fixture.contents.last().unwrap().as_str()]);
+    for at in (0..fixture.closed.len()).step_by(512) {
+        let mut zeroed = fixture.closed.clone();
         let end = zeroed.len().min(at + 512);
         zeroed[at..end].fill(0);
-        refused(&made.folder, &zeroed, &allowed, &format!("sector at {at} zeroed"));
+        refused(&fixture.folder, &zeroed, &allowed, &format!("sector at {at} zeroed"));
     }
 }
 
 #[test]
 fn a_file_that_is_something_else_is_refused_as_such() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let nothing = BTreeSet::new();
     for foreign in [&b"SQLite format 3\0"[..], b"hello", b"r3db", &[0; 8192], b"\x7fELF\x02\x01\x01"] {
-        assert!(refused(&folder, foreign, &nothing, "foreign"));
-        let path = put(&folder, foreign);
+        assert!(refused(&dir, foreign, &nothing, "foreign"));
+        let path = put(&dir, foreign);
         assert!(matches!(content(&path), Err(OpenError::Foreign { .. })), "{foreign:?}");
     }
-    // Empty: a file of ours appears under its name only when it is complete.
-    assert!(matches!(content(&put(&folder, b"")), Err(OpenError::Damaged { .. })));
-    let made = open_file(&put(&folder, b""), NODE, IfMissing::Create);
-    assert!(matches!(made, Err(OpenError::Damaged { .. })), "not even when one may be made");
+    // An empty file counts as damaged, because a new database is renamed into place only when it is complete.
+    assert!(matches!(content(&put(&dir, b"")), Err(OpenError::Damaged { .. })));
+    let opened = open_file(&put(&dir, b""), NODE, IfMissing::Create);
+    assert!(matches!(opened, Err(OpenError::Damaged { .. })), "also when creation is allowed");
 }
 
 #[test]
 fn a_redb_file_of_another_application_is_refused_as_such() {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("damaged.db");
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("damaged.db");
     let database = Database::create(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(tables::LOG).unwrap().insert(1, &b"theirs"[..]).unwrap();
@@ -179,9 +179,9 @@ fn a_redb_file_of_another_application_is_refused_as_such() {
     assert!(std::fs::read(&path).unwrap() == bytes);
 }
 
-/// Changes the records of a healthy file with redb itself, as no accident would.
-fn altered(folder: &TempDir, closed: &[u8], alter: impl FnOnce(&redb::WriteTransaction)) -> String {
-    let path = put(folder, closed);
+/// Modifies the records of an intact file through redb, so that its pages stay valid. Returns the open error.
+fn altered(dir: &TempDir, closed: &[u8], alter: impl FnOnce(&redb::WriteTransaction)) -> String {
+    let path = put(dir, closed);
     let database = Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     alter(&transaction);
@@ -189,7 +189,7 @@ fn altered(folder: &TempDir, closed: &[u8], alter: impl FnOnce(&redb::WriteTrans
     database.close().unwrap();
     let bytes = std::fs::read(&path).unwrap();
     let refused = content(&path).unwrap_err();
-    assert!(std::fs::read(&path).unwrap() == bytes, "left as it is");
+    assert!(std::fs::read(&path).unwrap() == bytes, "a rejected file is unchanged");
     refused.to_string()
 }
 
@@ -200,9 +200,9 @@ fn put_record<T: Serialize>(transaction: &redb::WriteTransaction, name: Name, bo
 
 #[tokio::test]
 async fn records_that_contradict_each_other_are_refused_by_name() {
-    let made = make().await;
+    let fixture = make().await;
     let check = |alter: &dyn Fn(&redb::WriteTransaction), expected: &str| {
-        let refused = altered(&made.folder, &made.closed, alter);
+        let refused = altered(&fixture.folder, &fixture.closed, alter);
         assert!(refused.contains(expected), "{refused}");
     };
     let log = |transaction: &redb::WriteTransaction| -> Vec<(u64, Vec<u8>)> {
@@ -231,7 +231,7 @@ async fn records_that_contradict_each_other_are_refused_by_name() {
     check(&|t| put_record(t, Name::Committed, &id(9_999)), "`committed` points past the end of the log");
     check(&|t| put_record(t, Name::Vote, &Vote::new(0, NODE)), "`vote` is older than the newest log entry");
     check(&|t| drop(t.open_table(tables::SINGLE).unwrap().remove("vote").unwrap()), "`vote` is older");
-    check(&|t| drop(t.open_table(tables::SINGLE).unwrap().remove("snapshot").unwrap()), "no snapshot holds");
+    check(&|t| drop(t.open_table(tables::SINGLE).unwrap().remove("snapshot").unwrap()), "no snapshot covers");
     check(
         &|t| {
             let (middle, _) = log(t)[5];
@@ -246,7 +246,7 @@ async fn records_that_contradict_each_other_are_refused_by_name() {
         },
         "does not match its checksum",
     );
-    // Without its last entry the log is still a log; but the commit pointer knows better.
+    // The log is still well formed without its last entry, but the commit pointer reveals the loss.
     check(
         &|t| {
             let (last, _) = *log(t).last().unwrap();
@@ -258,9 +258,9 @@ async fn records_that_contradict_each_other_are_refused_by_name() {
 
 #[tokio::test]
 async fn a_founder_that_ended_between_its_first_entry_and_its_first_vote_goes_on() {
-    let (folder, told) = (TempDir::new().unwrap(), Arc::new(RecordedNotices::default()));
-    let path = folder.path().join("cluster.db");
-    formed(&path, &told).await.shutdown().await;
+    let (dir, notices) = (TempDir::new().unwrap(), Arc::new(RecordedNotices::default()));
+    let path = dir.path().join("cluster.db");
+    formed(&path, &notices).await.shutdown().await;
     let database = Database::open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
     transaction.open_table(tables::LOG).unwrap().retain(|index, _| index == 0).unwrap();
@@ -268,7 +268,7 @@ async fn a_founder_that_ended_between_its_first_entry_and_its_first_vote_goes_on
     transaction.commit().unwrap();
     database.close().unwrap();
 
-    let engine = start(&path, &told).await;
+    let engine = start(&path, &notices).await;
     assert!(engine.state().cluster.is_none());
     engine.initialize().await.unwrap();
     write(&engine, form()).await;
@@ -277,10 +277,10 @@ async fn a_founder_that_ended_between_its_first_entry_and_its_first_vote_goes_on
 
 #[tokio::test]
 async fn the_format_marker_follows_the_protocol_in_force_and_is_never_lowered() {
-    let folder = TempDir::new().unwrap();
-    let (path, told) = (folder.path().join("cluster.db"), Arc::default());
+    let dir = TempDir::new().unwrap();
+    let (path, notices) = (dir.path().join("cluster.db"), Arc::default());
     let format = || open_file(&path, NODE, IfMissing::Refuse).unwrap().format;
-    let engine = formed(&path, &told).await;
+    let engine = formed(&path, &notices).await;
     let own = engine.state().nodes[&NODE].clone();
     let upgrade = Command::UpdateNode {
         node: NODE,
@@ -299,6 +299,6 @@ async fn the_format_marker_follows_the_protocol_in_force_and_is_never_lowered() 
     put_record(&transaction, Name::Marker, &Marker { format: 3, node: NODE });
     transaction.commit().unwrap();
     drop(database);
-    start(&path, &told).await.shutdown().await;
+    start(&path, &notices).await.shutdown().await;
     assert_eq!(format(), 3);
 }

@@ -1,5 +1,5 @@
-//! A disk that fails: nothing is acknowledged from then on, and the same process goes on once the
-//! disk is well.
+//! After a disk failure, nothing further is acknowledged. The same process can start a new engine once the disk has
+//! recovered.
 
 use super::support::{NODE, Nowhere, PATIENCE, RecordedNotices, formed, settings, start, token, write};
 use crate::engine::{DedicatedThread, Engine, ProposeError, Role, Stopped, Tokio, open_backend};
@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tempfile::TempDir;
 
-/// What fails, while it fails.
+/// The faults that are currently injected.
 #[derive(Debug, Default)]
 struct Faults {
     full: AtomicBool,
     next_sync: AtomicBool,
 }
 
-/// A file on a disk that can be full, or fail one fsync.
+/// A file backend that can simulate a full disk or one failed fsync.
 #[derive(Debug)]
 struct Faulty {
     file: FileBackend,
@@ -27,7 +27,7 @@ struct Faulty {
 
 impl Faulty {
     fn space(&self) -> io::Result<()> {
-        // The whole disk: also an overwrite may need space, on a file system that copies on write.
+        // Fail every write, because even an overwrite can need space on a copy-on-write file system.
         if self.faults.full.load(Ordering::Relaxed) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
@@ -63,17 +63,17 @@ async fn on_faulty_disk(path: &Path) -> (Engine<Tokio>, Arc<Faults>) {
     let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
     let backend = Faulty { file: FileBackend::new(file).unwrap(), faults: Arc::clone(&faults) };
     let store = open_backend(backend, NODE, "cluster.db").unwrap();
-    let told = Arc::new(RecordedNotices::default());
+    let notices = Arc::new(RecordedNotices::default());
     let engine =
-        Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(Nowhere), told).await.unwrap();
+        Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(Nowhere), notices).await.unwrap();
     (engine, faults)
 }
 
 async fn fails_and_recovers(fail: impl FnOnce(&Faults), kind: io::ErrorKind) {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("cluster.db");
-    let told = Arc::new(RecordedNotices::default());
-    formed(&path, &told).await.shutdown().await;
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("cluster.db");
+    let notices = Arc::new(RecordedNotices::default());
+    formed(&path, &notices).await.shutdown().await;
 
     let (engine, faults) = on_faulty_disk(&path).await;
     write(&engine, token(1)).await;
@@ -81,7 +81,7 @@ async fn fails_and_recovers(fail: impl FnOnce(&Faults), kind: io::ErrorKind) {
     fail(&faults);
     let error = engine.propose(token(2), PATIENCE).await.unwrap_err();
     assert!(matches!(error, ProposeError::Stopped(_) | ProposeError::Undecided), "{error}");
-    // A disk that works again is not trusted by this engine any more.
+    // The engine stays stopped even after the disk has recovered.
     faults.full.store(false, Ordering::Relaxed);
     let error = engine.propose(token(3), PATIENCE).await.unwrap_err();
     assert!(matches!(error, ProposeError::Stopped(_)), "{error}");
@@ -93,14 +93,14 @@ async fn fails_and_recovers(fail: impl FnOnce(&Faults), kind: io::ErrorKind) {
     }
     engine.shutdown().await;
 
-    // The same process, the same file.
-    let engine = start(&path, &told).await;
+    // Restart in the same process, on the same file.
+    let engine = start(&path, &notices).await;
     write(&engine, token(4)).await;
     let state = engine.state();
     assert!(acknowledged.tokens.keys().all(|token| state.tokens.contains_key(token)));
-    // The write that failed may have reached the disk and may not; the one after it cannot have.
+    // The failed write may or may not have reached the disk. The write after it cannot have.
     let more = state.revision.0 - acknowledged.revision.0;
-    assert!((1..=2).contains(&more), "{more} more");
+    assert!((1..=2).contains(&more), "{more} additional revisions");
     engine.shutdown().await;
 }
 

@@ -1,4 +1,4 @@
-//! A cluster of one: forming, writing, restarting.
+//! Forming, writing to and restarting a single-node cluster.
 
 use super::support::{
     NODE, Nowhere, PATIENCE, RecordedNotices, formed, proposal, settings, start, token, write,
@@ -23,15 +23,15 @@ struct Place {
 }
 
 fn place() -> Place {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("cluster.db");
-    Place { _folder: folder, path, told: Arc::default() }
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("cluster.db");
+    Place { _folder: dir, path, told: Arc::default() }
 }
 
 #[tokio::test]
 async fn what_was_acknowledged_is_there_after_a_restart_before_anything_else() {
-    let at = place();
-    let engine = formed(&at.path, &at.told).await;
+    let fixture = place();
+    let engine = formed(&fixture.path, &fixture.told).await;
     for number in 1..=120 {
         write(&engine, token(number)).await;
     }
@@ -40,9 +40,9 @@ async fn what_was_acknowledged_is_there_after_a_restart_before_anything_else() {
     engine.shutdown().await;
     assert_eq!(engine.standing().role, Role::Stopped);
 
-    let engine = start(&at.path, &at.told).await;
-    assert_eq!(engine.state(), before, "known at once, without an election");
-    assert!(!engine.initialize().await.unwrap(), "it is formed already");
+    let engine = start(&fixture.path, &fixture.told).await;
+    assert_eq!(engine.state(), before, "the state is restored without an election");
+    assert!(!engine.initialize().await.unwrap(), "the cluster is already formed");
     write(&engine, token(200)).await;
     assert!(engine.standing().quorum_within(PATIENCE));
     engine.shutdown().await;
@@ -50,14 +50,14 @@ async fn what_was_acknowledged_is_there_after_a_restart_before_anything_else() {
 
 #[tokio::test]
 async fn a_file_copied_in_the_middle_of_it_all_opens_with_everything_acknowledged_before() {
-    let at = place();
-    let engine = formed(&at.path, &at.told).await;
+    let fixture = place();
+    let engine = formed(&fixture.path, &fixture.told).await;
     for number in 1..=60 {
         let Outcome::Done { revision, .. } = write(&engine, token(number)).await else { panic!() };
         if number % 20 == 0 {
-            let copy = at.path.with_extension(format!("copy{number}"));
-            std::fs::copy(&at.path, &copy).unwrap();
-            let restarted = start(&copy, &at.told).await;
+            let copy = fixture.path.with_extension(format!("copy{number}"));
+            std::fs::copy(&fixture.path, &copy).unwrap();
+            let restarted = start(&copy, &fixture.told).await;
             write(&restarted, proposal(9_000, Command::Confirm { node: NODE })).await;
             assert!(restarted.state().revision >= revision);
             restarted.shutdown().await;
@@ -68,8 +68,8 @@ async fn a_file_copied_in_the_middle_of_it_all_opens_with_everything_acknowledge
 
 #[tokio::test]
 async fn a_retried_request_is_answered_and_not_done_again() {
-    let at = place();
-    let engine = formed(&at.path, &at.told).await;
+    let fixture = place();
+    let engine = formed(&fixture.path, &fixture.told).await;
     let first = write(&engine, token(1)).await;
     write(&engine, token(2)).await;
     assert_eq!(write(&engine, token(1)).await, first);
@@ -81,25 +81,25 @@ async fn a_retried_request_is_answered_and_not_done_again() {
 
 #[tokio::test]
 async fn notices_come_in_order_and_again_after_a_restart_with_the_same_revisions() {
-    let at = place();
-    let engine = formed(&at.path, &at.told).await;
+    let fixture = place();
+    let engine = formed(&fixture.path, &fixture.told).await;
     for number in 1..=5 {
         write(&engine, token(number)).await;
     }
     engine.shutdown().await;
-    let first = std::mem::take(&mut *at.told.0.lock().unwrap());
+    let first = std::mem::take(&mut *fixture.told.0.lock().unwrap());
     let revisions: Vec<u64> = first.iter().map(|(revision, _)| revision.0).collect();
     assert_eq!(revisions, [1, 2, 3, 4, 5, 6]);
     assert_eq!(first[0].1, "CLUSTER_FORMED");
-    let engine = start(&at.path, &at.told).await;
-    assert_eq!(*at.told.0.lock().unwrap(), first);
+    let engine = start(&fixture.path, &fixture.told).await;
+    assert_eq!(*fixture.told.0.lock().unwrap(), first);
     engine.shutdown().await;
 }
 
 #[tokio::test]
 async fn whoever_follows_the_state_is_woken_and_whoever_is_answered_reads_his_own_write() {
-    let at = place();
-    let engine = formed(&at.path, &at.told).await;
+    let fixture = place();
+    let engine = formed(&fixture.path, &fixture.told).await;
     let mut changes = engine.changes();
     let follower = tokio::spawn(async move {
         while let Some(state) = changes.next().await {
@@ -117,7 +117,7 @@ async fn whoever_follows_the_state_is_woken_and_whoever_is_answered_reads_his_ow
     engine.shutdown().await;
 }
 
-/// Counts transactions, and makes each of them worth sharing.
+/// Counts transactions, and delays each one so that concurrent writes accumulate into a batch.
 struct Slow(AtomicUsize);
 
 impl DiskExecutor for Slow {
@@ -134,13 +134,13 @@ impl DiskExecutor for Slow {
 
 #[tokio::test]
 async fn writers_at_the_same_time_share_an_fsync() {
-    let at = place();
-    formed(&at.path, &at.told).await.shutdown().await;
-    let store = open_file(&at.path, NODE, IfMissing::Refuse).unwrap();
+    let fixture = place();
+    formed(&fixture.path, &fixture.told).await.shutdown().await;
+    let store = open_file(&fixture.path, NODE, IfMissing::Refuse).unwrap();
     let slow = Arc::new(Slow(AtomicUsize::new(0)));
     let executor: Arc<dyn DiskExecutor> = Arc::<Slow>::clone(&slow);
     let engine: Engine<Tokio> =
-        Engine::start(settings(), store, executor, Arc::new(Nowhere), at.told).await.unwrap();
+        Engine::start(settings(), store, executor, Arc::new(Nowhere), fixture.told).await.unwrap();
     write(&engine, token(1)).await;
     let before = slow.0.load(Ordering::Relaxed);
     const WRITES: u64 = 64;
@@ -153,28 +153,28 @@ async fn writers_at_the_same_time_share_an_fsync() {
 
 #[tokio::test]
 async fn a_second_process_another_node_and_a_lost_file_are_refused_by_name() {
-    let at = place();
-    let refused = |node, if_missing| open_file(&at.path, node, if_missing).err().unwrap();
+    let fixture = place();
+    let refused = |node, if_missing| open_file(&fixture.path, node, if_missing).err().unwrap();
     assert!(matches!(refused(NODE, IfMissing::Refuse), OpenError::Missing { .. }));
-    assert!(!at.path.exists(), "looking for it does not make it");
+    assert!(!fixture.path.exists(), "a failed open must not create the file");
 
-    let engine = formed(&at.path, &at.told).await;
+    let engine = formed(&fixture.path, &fixture.told).await;
     assert_eq!(
-        std::fs::metadata(&at.path).unwrap().permissions().mode() & 0o777,
+        std::fs::metadata(&fixture.path).unwrap().permissions().mode() & 0o777,
         0o600,
-        "it holds private keys"
+        "the file contains private keys"
     );
     assert!(matches!(refused(NODE, IfMissing::Create), OpenError::Locked { .. }));
     engine.shutdown().await;
     let error = refused(NodeId(2), IfMissing::Refuse);
     assert!(matches!(error, OpenError::OtherNode { found: NODE, expected: NodeId(2), .. }), "{error}");
-    open_file(&at.path, NODE, IfMissing::Refuse).unwrap();
+    open_file(&fixture.path, NODE, IfMissing::Refuse).unwrap();
 }
 
 #[tokio::test]
 async fn a_node_of_no_cluster_refuses_writes_at_once_and_a_stopped_one_says_so() {
-    let at = place();
-    let engine = start(&at.path, &at.told).await;
+    let fixture = place();
+    let engine = start(&fixture.path, &fixture.told).await;
     let error = engine.propose(token(1), PATIENCE).await.unwrap_err();
     assert!(matches!(error, ProposeError::NotLeader { leader: None }), "{error}");
     assert_eq!(engine.standing().role, Role::Learner);
@@ -185,8 +185,8 @@ async fn a_node_of_no_cluster_refuses_writes_at_once_and_a_stopped_one_says_so()
 
 #[tokio::test]
 async fn a_proposal_that_is_too_long_is_refused_before_it_is_written() {
-    let at = place();
-    let engine = formed(&at.path, &at.told).await;
+    let fixture = place();
+    let engine = formed(&fixture.path, &fixture.told).await;
     let command = Command::Configure {
         cluster: "c".parse().unwrap(),
         spec: model::desired::ClusterSpec::default(),

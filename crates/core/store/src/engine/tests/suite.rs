@@ -1,4 +1,4 @@
-//! openraft's own tests of a log store and a state machine, on ours.
+//! Runs openraft's storage conformance suite against the log store and the state machine.
 
 use super::support::{NODE, RecordedNotices};
 use crate::engine::Tokio;
@@ -22,8 +22,8 @@ struct Fresh;
 
 impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for Fresh {
     async fn build(&self) -> Result<(TempDir, LogStore, MachineStore<Tokio>), StorageError<Types<Tokio>>> {
-        let folder = TempDir::new().unwrap();
-        let path = folder.path().join("db");
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().join("db");
         let file = std::fs::File::create_new(&path).unwrap();
         create_backend(FileBackend::new(file).unwrap(), NODE, "db").unwrap();
         let disk = Arc::new(Disk::new(builder().open(path).unwrap()));
@@ -33,7 +33,7 @@ impl StoreBuilder<Types<Tokio>, LogStore, MachineStore<Tokio>, TempDir> for Fres
         let machine =
             MachineStore::new(NODE, Arc::clone(&disk), None, readers, Arc::new(RecordedNotices::default()));
         let acknowledged = Acknowledged::new(None, Position::default());
-        Ok((folder, LogStore::new(disk, Log::default(), acknowledged, Sealing::default()), machine))
+        Ok((dir, LogStore::new(disk, Log::default(), acknowledged, Sealing::default()), machine))
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the tests of the engine share.
+//! Shared helpers for the engine tests.
 
 use crate::engine::{
     BoxFuture, DedicatedThread, Engine, EngineSettings, IfMissing, NoticeSink, Tokio, Transport,
@@ -13,19 +13,19 @@ use std::time::Duration;
 
 pub(super) const NODE: NodeId = NodeId(1);
 
-/// Generous: tests wait for states, they do not measure time.
+/// A generous timeout: the tests wait for conditions and do not measure time.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A transport of a node that is alone.
+/// The transport of a single-node cluster. Every peer is unreachable.
 pub(super) struct Nowhere;
 
 impl Transport for Nowhere {
     fn send(&self, _: NodeId, _: Vec<u8>, _: Duration) -> BoxFuture<Result<Vec<u8>, TransportError>> {
-        Box::pin(async { Err(TransportError::Unreachable("there is nobody".to_owned())) })
+        Box::pin(async { Err(TransportError::Unreachable("there are no peers".to_owned())) })
     }
 }
 
-/// Keeps what it is told.
+/// Records the revision and the name of every delivered event.
 #[derive(Default)]
 pub(super) struct RecordedNotices(pub(super) Mutex<Vec<(Revision, String)>>);
 
@@ -49,24 +49,24 @@ pub(super) fn settings() -> EngineSettings {
     }
 }
 
-pub(super) async fn start(path: &Path, told: &Arc<RecordedNotices>) -> Engine<Tokio> {
+pub(super) async fn start(path: &Path, notices: &Arc<RecordedNotices>) -> Engine<Tokio> {
     let store = open_file(path, NODE, IfMissing::Create).unwrap();
-    let sink: Arc<dyn NoticeSink> = Arc::<RecordedNotices>::clone(told);
+    let sink: Arc<dyn NoticeSink> = Arc::<RecordedNotices>::clone(notices);
     Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(Nowhere), sink).await.unwrap()
 }
 
-/// A cluster of one that takes writes.
-pub(super) async fn formed(path: &Path, told: &Arc<RecordedNotices>) -> Engine<Tokio> {
-    let engine = start(path, told).await;
+/// Starts an engine and forms a single-node cluster that accepts writes.
+pub(super) async fn formed(path: &Path, notices: &Arc<RecordedNotices>) -> Engine<Tokio> {
+    let engine = start(path, notices).await;
     assert!(engine.initialize().await.unwrap());
     let outcome = write(&engine, form()).await;
     assert_eq!(outcome, Outcome::Done { revision: Revision(1), node: Some(NODE) });
     engine
 }
 
-/// Proposes until there is a leader.
+/// Submits a proposal, and retries until a leader has been elected and returns an outcome.
 pub(super) async fn write(engine: &Engine<Tokio>, proposal: Proposal) -> Outcome {
-    let patiently = async {
+    let with_retries = async {
         loop {
             match engine.propose(proposal.clone(), PATIENCE).await {
                 Ok(outcome) => return outcome,
@@ -74,7 +74,7 @@ pub(super) async fn write(engine: &Engine<Tokio>, proposal: Proposal) -> Outcome
             }
         }
     };
-    tokio::time::timeout(PATIENCE, patiently).await.unwrap()
+    tokio::time::timeout(PATIENCE, with_retries).await.unwrap()
 }
 
 pub(super) fn proposal(number: u64, command: Command) -> Proposal {
