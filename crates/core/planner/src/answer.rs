@@ -1,4 +1,4 @@
-//! A plan as JSON, which outside scripts rely on.
+//! The JSON form of a plan. External scripts depend on this format.
 
 use crate::plan::{Plan, Step};
 use crate::report::{Considered, GroupReport, Outcome, PlaceReport};
@@ -6,50 +6,50 @@ use model::desired::{ClusterSpec, GroupSpec};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Where everything is to be, and the steps there.
+/// The target placement and the steps that lead to it.
 #[derive(Debug, Serialize)]
 pub struct Answer<'a> {
     /// The groups, by name.
     placement: BTreeMap<&'a str, Group<'a>>,
     /// The resources, by `GROUP/RESOURCE`.
     resources: BTreeMap<String, Resource<'a>>,
-    /// What would be done.
+    /// The steps of the plan.
     steps: &'a [Step],
-    /// When time alone may lead to another plan, in milliseconds since 1970.
+    /// The next time at which the plan may change without any new input, in Unix milliseconds.
     next_ms: Option<u64>,
-    /// The plans that follow, each when the one before has been carried out: primaries are chosen among
-    /// copies that run.
+    /// Follow-up plans, each computed after the previous one has been executed. They are needed because only a
+    /// running instance can be promoted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     then: Vec<Answer<'a>>,
 }
 
-/// Where a group is to be.
+/// The placement of a group.
 #[derive(Debug, Serialize)]
 pub struct Group<'a> {
-    /// Its node, of a clone the first; null: nowhere.
+    /// The chosen node (the first one for a clone); null if there is none.
     node: Option<&'a str>,
-    /// What it is there: `online`, or where a group has primaries, `primary` or `replica`.
+    /// The role on that node: `online`, or `primary` or `replica` for a group with primaries.
     role: Option<&'static str>,
-    /// The reason for its place.
+    /// The reason for the placement.
     reason: &'a str,
-    /// What happens to it.
+    /// The effect of the plan on the group.
     outcome: Outcome,
-    /// All its nodes.
+    /// All chosen nodes.
     nodes: Vec<&'a str>,
-    /// The same, each with its role.
+    /// All chosen nodes, each with its role.
     places: Vec<Place<'a>>,
-    /// What became of each node, where the group has none, or where it was asked for.
+    /// The verdict on each node, if no node can run the group or the group is being explained.
     considered: &'a [Considered],
 }
 
-/// A node, and what the group is there.
+/// A chosen node and the group's role on it.
 #[derive(Debug, Clone, Copy, Serialize)]
 struct Place<'a> {
     node: &'a str,
     role: &'static str,
 }
 
-/// Where a resource is to be: where its group is.
+/// The placement of a resource, which is that of its group.
 #[derive(Debug, Serialize)]
 struct Resource<'a> {
     node: Option<&'a str>,
@@ -58,7 +58,7 @@ struct Resource<'a> {
 }
 
 impl<'a> Answer<'a> {
-    /// Of plans, made from this file, that follow each other.
+    /// Builds the output for consecutive plans computed from `spec`; `None` if `plans` is empty.
     pub fn new(spec: &'a ClusterSpec, plans: &'a [Plan]) -> Option<Self> {
         let (first, rest) = plans.split_first()?;
         let then = rest.iter().map(|plan| Self::one(spec, plan)).collect();
@@ -66,16 +66,16 @@ impl<'a> Answer<'a> {
     }
 
     fn one(spec: &'a ClusterSpec, plan: &'a Plan) -> Self {
-        let reports = || plan.report.groups.iter().filter_map(|one| Some((one, spec.group(&one.group)?)));
+        let reports = || plan.report.groups.iter().filter_map(|report| Some((report, spec.group(&report.group)?)));
         let resources = reports().flat_map(|(report, group)| {
-            let of = Group::new(group, report);
-            group.resources.iter().map(move |one| {
-                let path = format!("{}/{}", group.name, one.name);
-                (path, Resource { node: of.node, role: of.role, nodes: of.nodes.clone() })
+            let placement = Group::new(group, report);
+            group.resources.iter().map(move |resource| {
+                let path = format!("{}/{}", group.name, resource.name);
+                (path, Resource { node: placement.node, role: placement.role, nodes: placement.nodes.clone() })
             })
         });
         Self {
-            placement: reports().map(|(one, group)| (group.name.as_str(), Group::new(group, one))).collect(),
+            placement: reports().map(|(report, group)| (group.name.as_str(), Group::new(group, report))).collect(),
             resources: resources.collect(),
             steps: &plan.steps,
             next_ms: plan.report.next_ms,
@@ -85,7 +85,7 @@ impl<'a> Answer<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// Of the report on it.
+    /// Builds the placement from the group's report.
     pub fn new(group: &GroupSpec, report: &'a GroupReport) -> Self {
         let has_primaries = group.has_primaries();
         let place = |at: &'a PlaceReport| Place {
@@ -109,19 +109,19 @@ impl<'a> Group<'a> {
     }
 }
 
-/// The whole report on one group.
+/// The full explanation of one group's placement.
 #[derive(Debug, Serialize)]
 pub struct Explained<'a> {
     group: &'a str,
     #[serde(flatten)]
     placed: Group<'a>,
-    /// The group's steps; others that they wait for are only named by their numbers.
+    /// The group's own steps. Prerequisite steps of other groups appear only as ids.
     steps: Vec<&'a Step>,
     next_ms: Option<u64>,
 }
 
 impl<'a> Explained<'a> {
-    /// Of a group's report, and the plan that it is of.
+    /// Builds the explanation from a group's report and the plan that contains it.
     pub fn new(group: &'a GroupSpec, report: &'a GroupReport, plan: &'a Plan) -> Self {
         Self {
             group: group.name.as_str(),

@@ -1,8 +1,8 @@
-//! Judges a plan, with code of its own.
+//! Verifies a plan with code that is independent of the planner.
 //!
-//! It knows nothing of how the planner thinks: it reads the file, the view and the plan, by name, and
-//! says what is wrong. It is slow and plain on purpose. Tests hold every plan against it, and whoever
-//! executes plans may do so too: a plan that it objects to must not be carried out.
+//! The checker shares no logic with the planner: it reads the configuration, the view and the plan by name, and
+//! reports violations. It is deliberately simple and slow. Tests check every plan with it, and an executor may do so
+//! too. A plan with violations must not be executed.
 
 mod carry_out;
 mod places;
@@ -15,36 +15,36 @@ use crate::view::{CopyView, GroupView, State, View};
 use model::GroupName;
 use model::desired::{ClusterSpec, GroupSpec};
 
-/// The faults of a plan, a sentence for each.
+/// Returns one message for each violation in the plan.
 #[must_use]
 pub fn check(spec: &ClusterSpec, view: &View, plan: &Plan) -> Vec<String> {
-    let mut faults = Vec::new();
-    places::check(spec, view, plan, &mut faults);
-    steps::check(spec, view, plan, &mut faults);
-    faults
+    let mut violations = Vec::new();
+    places::check(spec, view, plan, &mut violations);
+    steps::check(spec, view, plan, &mut violations);
+    violations
 }
 
-/// The view of a group; an empty one where the view leaves it out.
+/// The view of a group, or an empty one if the view does not contain the group.
 fn group_view(view: &View, group: &GroupName) -> GroupView {
     view.groups.get(group).cloned().unwrap_or_default()
 }
 
-/// Whether nothing may be done with a group.
+/// Whether the cluster must take no action on a group.
 fn is_left_alone(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     let known = group_view(view, &group.name);
-    let stuck = known.copies.iter().filter(|copy| is_there(view, copy)).any(|copy| {
-        let blocked = |one: &model::desired::ResourceSpec| {
-            let state = copy.resources.get(&one.name).copied().unwrap_or(State::Offline);
-            let blocks = one.policy.on_fail == model::desired::OnFail::Block;
-            let unmanaged = one.policy.unmanaged && state.may_run();
+    let stuck = known.copies.iter().filter(|instance| is_there(view, instance)).any(|instance| {
+        let blocked = |resource: &model::desired::ResourceSpec| {
+            let state = instance.resources.get(&resource.name).copied().unwrap_or(State::Offline);
+            let blocks = resource.policy.on_fail == model::desired::OnFail::Block;
+            let unmanaged = resource.policy.unmanaged && state.may_run();
             unmanaged || state == State::StopFailed || (state == State::Failed && blocks)
         };
         group.resources.iter().any(blocked)
     });
-    // Found on several nodes: it runs, and does not only stop, on more than one of them.
-    let serves = |copy: &&CopyView| {
-        let runs = |one: &model::desired::ResourceSpec| state(&known, &copy.node, &one.name).serves();
-        is_there(view, copy) && group.resources.iter().any(runs)
+    // Found on several nodes: more than one available node runs a resource. Resources that are stopping do not count.
+    let serves = |instance: &&CopyView| {
+        let runs = |resource: &model::desired::ResourceSpec| state(&known, &instance.node, &resource.name).serves();
+        is_there(view, instance) && group.resources.iter().any(runs)
     };
     let twice = group.policy.clones.is_none()
         && group.policy.found_twice == model::desired::FoundTwice::Block
@@ -52,15 +52,15 @@ fn is_left_alone(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     spec.maintenance || known.maintenance || group.policy.unmanaged || stuck || twice
 }
 
-/// Whether a copy's node can be told to do things.
-fn is_there(view: &View, copy: &CopyView) -> bool {
+/// Whether the instance's node is available, so that it can execute steps.
+fn is_there(view: &View, instance: &CopyView) -> bool {
     use crate::view::Standing::{Down, Isolated, Joining};
-    let node = view.nodes.iter().find(|node| node.name == copy.node);
+    let node = view.nodes.iter().find(|node| node.name == instance.node);
     node.is_some_and(|node| !matches!(node.standing, Down | Isolated | Joining))
 }
 
-/// How a resource is on a node.
+/// The state of a resource on a node; offline if the view does not list it.
 fn state(known: &GroupView, node: &model::NodeName, resource: &model::ResourceName) -> State {
-    let copy = known.copies.iter().find(|copy| copy.node == *node);
-    copy.and_then(|copy| copy.resources.get(resource)).copied().unwrap_or(State::Offline)
+    let instance = known.copies.iter().find(|instance| instance.node == *node);
+    instance.and_then(|instance| instance.resources.get(resource)).copied().unwrap_or(State::Offline)
 }

@@ -1,19 +1,19 @@
 //! Failover conditions: the facts that only matter once a node is lost.
 //!
-//! Plans for the present ignore them. Hypotheses use them to decide whether the survivors keep quorum, and when they may
-//! take over.
+//! Plans for the present ignore them. Hypotheses use them to decide whether the survivors keep quorum, and when they
+//! may take over.
 
 use model::{GroupName, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The conditions that a failover would meet now. The default means that nothing is known, as for a file without a cluster.
+/// The conditions that a failover would meet now. The default means that they are unknown, as in offline planning.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FailoverConditions {
     /// The nodes that vote. If empty, every member is assumed to vote.
     pub voters: BTreeSet<NodeName>,
-    /// The voters that run their groups, but with which the leader has only partial contact. Their votes are not counted.
+    /// Voters that run their groups but have only partial contact with the leader. Their votes are not counted.
     pub impaired: BTreeSet<NodeName>,
     /// The witness or other tiebreaker, if it is a voter now.
     pub tiebreaker: Option<NodeName>,
@@ -23,19 +23,19 @@ pub struct FailoverConditions {
     pub without_tiebreaker: BTreeSet<NodeName>,
     /// Pairs of running nodes of which the first cannot reach the second.
     pub broken_links: BTreeSet<(NodeName, NodeName)>,
-    /// The nodes whose disk is full. A failover writes to the database, and so they would stop voting during it.
+    /// The nodes whose disk is full. A failover writes to the cluster database, so they would stop voting during it.
     pub full_disks: BTreeSet<NodeName>,
     /// The nodes that have fence devices, none of which works.
     pub unusable_fences: BTreeSet<NodeName>,
     /// For each node whose loss suspends quorum for longer than a lease: the length of that gap in milliseconds. The
     /// survivors stop their groups meanwhile.
     pub quorum_gaps_ms: BTreeMap<NodeName, u64>,
-    /// For each group and node that has it: the wait in milliseconds before another node may take over.
+    /// For each group and owner: the delay in milliseconds before another node may take over.
     pub takeover_waits_ms: BTreeMap<GroupName, BTreeMap<NodeName, u64>>,
 }
 
 impl FailoverConditions {
-    /// Whether nothing is known.
+    /// Whether no condition is known.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         *self == Self::default()

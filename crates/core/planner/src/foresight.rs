@@ -1,8 +1,8 @@
-//! Failure analysis: the groups that would be down after every single failure, and after pairs of them on
-//! request.
+//! Failure analysis: the groups that would be down after each single failure and, on request, after each pair of
+//! failures.
 //!
-//! Asks the planner itself, with a view in which the failure has happened. Only what is online now, or
-//! will be by the plan, can be lost; what is down anyway is not counted.
+//! Each failure is applied to the view and the planner is run on the result. Only groups that are online, or that the
+//! current plan brings online, can be lost; groups that are down anyway are not counted.
 
 use crate::hypothesis::Hypothesis;
 use crate::impact::{Baseline, Impact};
@@ -14,32 +14,32 @@ use model::desired::ClusterSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Something that could happen, and what would be down then.
+/// A failure scenario and the groups that it would affect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// What happens: one thing, or two at once.
+    /// The failure, or two simultaneous failures.
     pub failures: Vec<String>,
     /// Groups that would be down, with the reason that the planner gives.
     pub down: Vec<Lost>,
-    /// Groups that would be online, and would not be reached at an address of theirs.
+    /// Groups that would stay online but be unreachable at one of their addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreachable: Vec<Lost>,
-    /// Of a network: what its loss would leave of the cluster.
+    /// For a network failure: a description of the remaining connectivity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves: Option<String>,
 }
 
-/// A group that would be down.
+/// A group that would be down or unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lost {
-    /// The group that would be down.
+    /// The name of the group.
     pub group: GroupName,
     /// The reason.
     pub reason: String,
 }
 
-/// Everything that can fail, once each: nodes, resources, resource types on nodes where they are used, and
-/// networks.
+/// Lists every single failure: each node, each resource, each configured resource type on each usable node, and each
+/// network.
 #[must_use]
 pub fn failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     let up = view.nodes.iter().filter(|node| matches!(node.standing, Standing::Up | Standing::Paused));
@@ -50,10 +50,10 @@ pub fn failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     let resources = spec.groups.iter().flat_map(|group| {
         let failed =
             |name: &model::ResourceName| Hypothesis::Resource(Some(group.name.clone()), name.clone());
-        group.resources.iter().map(move |one| failed(&one.name))
+        group.resources.iter().map(move |resource| failed(&resource.name))
     });
     let kinds: BTreeSet<_> =
-        spec.groups.iter().flat_map(|group| &group.resources).map(|one| &one.kind).collect();
+        spec.groups.iter().flat_map(|group| &group.resources).map(|resource| &resource.kind).collect();
     let kinds = kinds
         .into_iter()
         .flat_map(|kind| up.iter().map(move |node| Hypothesis::Type(kind.clone(), (*node).clone())));
@@ -61,12 +61,12 @@ pub fn failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     nodes.chain(resources).chain(kinds).chain(networks).collect()
 }
 
-/// Those of these failures that would leave a group down that is online without them, or out of reach. Each
-/// list is what happens at once.
+/// Returns the scenarios that would leave an otherwise online group down or unreachable. Each inner list is a set of
+/// simultaneous failures.
 #[must_use]
-pub fn losses(spec: &ClusterSpec, view: &View, suppose: &[Vec<Hypothesis>]) -> Vec<Loss> {
+pub fn losses(spec: &ClusterSpec, view: &View, scenarios: &[Vec<Hypothesis>]) -> Vec<Loss> {
     let baseline = Baseline::new(spec, view);
-    suppose.iter().filter_map(|together| loss(spec, &baseline, together)).collect()
+    scenarios.iter().filter_map(|together| loss(spec, &baseline, together)).collect()
 }
 
 /// The loss of each failure domain that has a running node.
@@ -77,32 +77,32 @@ pub fn domain_failures(spec: &ClusterSpec, view: &View) -> Vec<Hypothesis> {
     domains.into_iter().map(|domain| Hypothesis::Domain(domain.clone())).collect()
 }
 
-/// What would be lost if all of these failures happened at once.
+/// Evaluates one set of simultaneous failures; `None` if no group would be down or unreachable.
 fn loss(spec: &ClusterSpec, baseline: &Baseline<'_>, together: &[Hypothesis]) -> Option<Loss> {
     let impacts = baseline.after(together)?.impacts;
     let lost = |(group, impact): (GroupName, Impact)| match impact {
         Impact::Down { reason } => Some(Lost { group, reason }),
         Impact::Takeover { to, is_retry: true, .. } => {
-            Some(Lost { group, reason: format!("it would be tried on {to}, where it has failed repeatedly") })
+            Some(Lost { group, reason: format!("the group would be retried on {to}, where it has failed repeatedly") })
         }
         _ => None,
     };
     let down: Vec<Lost> = impacts.into_iter().filter_map(lost).collect();
     let networks: Vec<&str> = together
         .iter()
-        .filter_map(|one| match one {
+        .filter_map(|failure| match failure {
             Hypothesis::Network(text) => networks::named(&baseline.view, text),
             _ => None,
         })
         .collect();
-    let in_it = networks.iter().flat_map(|name| networks::addresses(spec, &baseline.view, name));
-    let unreachable: Vec<Lost> = in_it
+    let addresses = networks.iter().flat_map(|name| networks::addresses(spec, &baseline.view, name));
+    let unreachable: Vec<Lost> = addresses
         .filter(|(group, ..)| {
             baseline.serving.contains_key(group) && down.iter().all(|lost| lost.group != **group)
         })
         .map(|(group, resource, address)| Lost {
             group: group.clone(),
-            reason: format!("whoever comes over that network does not reach {address} (`{resource}`)"),
+            reason: format!("clients on that network cannot reach {address} (`{resource}`)"),
         })
         .collect();
     let leaves = networks.first().map(|name| networks::leaves(&baseline.view, name));
@@ -113,52 +113,52 @@ fn loss(spec: &ClusterSpec, baseline: &Baseline<'_>, together: &[Hypothesis]) ->
 /// The groups that pairs of failures would leave down.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pairs {
-    /// So many pairs were tried,
+    /// The number of pairs that were evaluated.
     pub tried: usize,
-    /// of so many.
+    /// The total number of pairs.
     pub of: usize,
-    /// What they would leave down that neither of the two does alone.
+    /// The pairs that take down a group that survives each of the two failures alone.
     pub losses: Vec<Loss>,
 }
 
-/// Lets every two of these failures happen together, whole nodes and networks first, and no more than
-/// `most` pairs: there are as many as the square of what can fail. `losses` are those of each
-/// alone. `tell` is called now and then with how many were tried.
+/// Evaluates pairs of the failures in `all`, starting with pairs of whole nodes and networks. The number of pairs is
+/// quadratic, so at most `max_pairs` are evaluated. `losses` are the results for single failures. `progress` is called
+/// periodically with the number of pairs evaluated so far.
 #[must_use]
 pub fn pairs(
     spec: &ClusterSpec,
     view: &View,
     all: &[Hypothesis],
     losses: &[Loss],
-    most: usize,
-    tell: &mut dyn FnMut(usize),
+    max_pairs: usize,
+    progress: &mut dyn FnMut(usize),
 ) -> Pairs {
     let baseline = Baseline::new(spec, view);
-    let of = |loss: &Loss| loss.down.iter().map(|lost| lost.group.clone()).collect();
+    let down_groups = |loss: &Loss| loss.down.iter().map(|lost| lost.group.clone()).collect();
     let alone: BTreeMap<String, BTreeSet<GroupName>> =
-        losses.iter().map(|loss| (loss.failures.concat(), of(loss))).collect();
-    let is_small = |one: &Hypothesis| !matches!(one, Hypothesis::Node(..) | Hypothesis::Network(_));
-    let small = |pair: [&Hypothesis; 2]| pair.into_iter().filter(|one| is_small(one)).count();
+        losses.iter().map(|loss| (loss.failures.concat(), down_groups(loss))).collect();
+    let is_partial = |failure: &Hypothesis| !matches!(failure, Hypothesis::Node(..) | Hypothesis::Network(_));
+    let small = |pair: [&Hypothesis; 2]| pair.into_iter().filter(|failure| is_partial(failure)).count();
     let both = (0..=2).flat_map(|count| {
         let pairs = all
             .iter()
             .enumerate()
-            .flat_map(|(place, one)| all[place + 1..].iter().map(move |other| [one, other]));
+            .flat_map(|(index, first)| all[index + 1..].iter().map(move |second| [first, second]));
         pairs.filter(move |pair| small(*pair) == count)
     });
     let mut found = Pairs { of: all.len() * all.len().saturating_sub(1) / 2, ..Pairs::default() };
-    for pair in both.take(most) {
+    for pair in both.take(max_pairs) {
         if found.tried.is_multiple_of(TOLD_EVERY) {
-            tell(found.tried);
+            progress(found.tried);
         }
         found.tried += 1;
         let Some(mut loss) = loss(spec, &baseline, &pair.map(Clone::clone)) else { continue };
-        let does_alone = |lost: &Lost| {
-            loss.failures.iter().any(|one| alone.get(one).is_some_and(|groups| groups.contains(&lost.group)))
+        let is_single_loss = |lost: &Lost| {
+            loss.failures.iter().any(|failure| alone.get(failure).is_some_and(|groups| groups.contains(&lost.group)))
         };
-        let down: Vec<Lost> = loss.down.iter().filter(|lost| !does_alone(lost)).cloned().collect();
+        let down: Vec<Lost> = loss.down.iter().filter(|lost| !is_single_loss(lost)).cloned().collect();
         loss.down = down;
-        // Who is not reached over a network is not reached, whatever else happens.
+        // Unreachability follows from the network failure alone, so it is not reported again for the pair.
         loss.unreachable.clear();
         if !loss.down.is_empty() {
             found.losses.push(loss);
@@ -167,10 +167,10 @@ pub fn pairs(
     found
 }
 
-/// After so many pairs it is told how many were tried: some hundred milliseconds in a large cluster.
+/// Progress is reported after this many pairs, which take a few hundred milliseconds in a large cluster.
 const TOLD_EVERY: usize = 100;
 
-/// The view after the plan that it leads to: what is to run runs.
+/// The view after its own plan has been executed: every placed group is running.
 #[must_use]
 pub fn settled(spec: &ClusterSpec, view: &View) -> View {
     settled_by(spec, view, &plan(spec, view))
@@ -179,13 +179,13 @@ pub fn settled(spec: &ClusterSpec, view: &View) -> View {
 /// The view after a plan. An instance of a clone that has failed and does not run is not assumed to recover, and only a
 /// running instance keeps its promotion score.
 pub(crate) fn settled_by(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
-    let mut then = view.clone();
+    let mut result = view.clone();
     for report in plan.report.groups.iter().filter(|report| report.outcome != Outcome::Frozen) {
         let Some(group) = spec.group(&report.group) else { continue };
-        let known = then.groups.entry(report.group.clone()).or_default();
+        let known = result.groups.entry(report.group.clone()).or_default();
         let before = std::mem::take(&mut known.copies);
         let instance = |place: &PlaceReport| {
-            let running = before.iter().find(|copy| copy.node == place.node && copy.is_running(group));
+            let running = before.iter().find(|current| current.node == place.node && current.is_running(group));
             let has_failed = known.failures.iter().any(|failure| failure.node == place.node);
             (group.policy.clones.is_none() || running.is_some() || !has_failed).then(|| CopyView {
                 node: place.node.clone(),
@@ -193,33 +193,34 @@ pub(crate) fn settled_by(spec: &ClusterSpec, view: &View, plan: &Plan) -> View {
                 takeover: Takeover::Now,
                 primary: place.primary,
                 chosen: false,
-                promotion: running.and_then(|copy| copy.promotion),
-                resources: group.resources.iter().map(|one| (one.name.clone(), State::Online)).collect(),
+                promotion: running.and_then(|current| current.promotion),
+                resources: group.resources.iter().map(|resource| (resource.name.clone(), State::Online)).collect(),
             })
         };
         let copies = report.places.iter().filter_map(instance).collect();
         known.copies = copies;
         known.added.clear();
     }
-    then
+    result
 }
 
-/// As [`settled`], assuming that all instances that the plan starts report the same promotion score.
+/// Like [`settled_view`], but assumes that all instances that the plan starts report the same promotion score.
 #[must_use]
 pub fn settled_with_scores(spec: &ClusterSpec, view: &View) -> View {
-    let mut then = settled(spec, view);
+    let mut result = settled(spec, view);
     for group in spec.groups.iter().filter(|group| group.has_primaries()) {
         let before = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
-        for copy in then.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.copies) {
-            if !before.iter().any(|was| was.node == copy.node && was.is_running(group)) {
-                copy.promotion = Some(0);
+        for instance in result.groups.get_mut(&group.name).into_iter().flat_map(|known| &mut known.copies) {
+            if !before.iter().any(|was| was.node == instance.node && was.is_running(group)) {
+                instance.promotion = Some(0);
             }
         }
     }
-    then
+    result
 }
 
-/// Each group in a chain that waits for another group's primary needs one more plan. Real configurations have two or three.
+/// Each group in a chain that waits for another group's primary needs one more plan. Real configurations have two or
+/// three.
 const SETTLING_PLANS_MAX: usize = 64;
 
 /// The view once everything runs. Only a running instance can be promoted, so this takes several plans.

@@ -1,8 +1,8 @@
-//! Hypotheses: a view is changed as if something had happened.
+//! Hypotheses: simulated events that are applied to a view.
 //!
-//! Written as on the command line: `node:n1=down`, `resource:web/ip=failed` (or `resource:ip=failed`
-//! where only one group has an `ip`), `type:ip-address@n2=broken`, `network:2=down` (or, of a node on it,
-//! the address), `domain:rack1=down`.
+//! The syntax is that of the command line: `node:n1=down`, `resource:web/ip=failed` (or `resource:ip=failed` if only
+//! one group has an `ip`), `type:ip-address@n2=broken`, `network:2=down` (a node's address on the network may replace
+//! its name), `domain:rack1=down`.
 
 use crate::networks;
 use crate::view::{Degree, Failure, NotReady, Standing, State, Takeover, View};
@@ -11,46 +11,46 @@ use model::{FailureDomain, GroupName, NodeName, ResourceName, TypeName};
 use std::fmt;
 use std::str::FromStr;
 
-/// Something that could happen.
+/// A simulated failure or state change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hypothesis {
-    /// A node is in this standing.
+    /// A node enters this state.
     Node(NodeName, Standing),
-    /// A resource fails where it runs, as often as its policy puts up with.
+    /// A resource fails on its current node often enough to exceed its restart limit.
     Resource(Option<GroupName>, ResourceName),
-    /// A resource type cannot be run on a node, and what runs of it there fails.
+    /// A resource type cannot run on a node, and its running resources there fail.
     Type(TypeName, NodeName),
-    /// A network carries nothing: its name, or a node's address on it.
+    /// A network fails. It is identified by name or by a node's address on it.
     Network(String),
     /// All members in a failure domain are lost at once.
     Domain(FailureDomain),
 }
 
-/// A text is no hypothesis.
+/// The text is not a valid hypothesis.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` says nothing that could happen: expected `node:N=down` (or `drained`, `paused`), \
+    "`{0}` is not a valid hypothesis: expected `node:N=down` (or `drained`, `paused`), \
      `resource:GROUP/NAME=failed`, `type:TYPE@NODE=broken`, `network:NAME=down` or `domain:NAME=down`"
 )]
 pub struct InvalidHypothesis(String);
 
-/// A hypothesis speaks of something that there is not.
+/// A hypothesis refers to an unknown or ambiguous object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownSubject {
     /// No such node.
-    #[error("there is no node `{0}`; there are: {1}")]
+    #[error("node `{0}` does not exist (known nodes: {1})")]
     Node(NodeName, String),
     /// No such network.
-    #[error("there is no network `{0}`; {1}")]
+    #[error("network `{0}` does not exist ({1})")]
     Network(String, String),
     /// No such failure domain.
     #[error("no node has `failure_domain = \"{0}\"`; `steadfast node list` shows the domains")]
     Domain(FailureDomain),
     /// No such resource.
-    #[error("no group has a resource `{0}`; `steadfast resource list` names them")]
+    #[error("no group has a resource `{0}`; `steadfast resource list` shows the resources")]
     Resource(String),
     /// Several groups have a resource of that name.
-    #[error("several groups have a resource `{0}`: say which, as {1}")]
+    #[error("several groups have a resource `{0}`; specify {1}")]
     Ambiguous(ResourceName, String),
 }
 
@@ -59,8 +59,8 @@ impl FromStr for Hypothesis {
     fn from_str(text: &str) -> Result<Self, InvalidHypothesis> {
         let read = || {
             let (kind, rest) = text.split_once(':')?;
-            let (subject, becomes) = rest.rsplit_once('=')?;
-            match (kind, becomes) {
+            let (subject, state) = rest.rsplit_once('=')?;
+            match (kind, state) {
                 ("node", "down") => Some(Self::Node(subject.parse().ok()?, Standing::Down)),
                 ("node", "drained") => Some(Self::Node(subject.parse().ok()?, Standing::Draining)),
                 ("node", "paused") => Some(Self::Node(subject.parse().ok()?, Standing::Paused)),
@@ -101,10 +101,10 @@ impl fmt::Display for Hypothesis {
 }
 
 impl Hypothesis {
-    /// Changes a view to what would be.
+    /// Applies the hypothesis to a view.
     ///
     /// # Errors
-    /// [`UnknownSubject`]: there is no such node, resource or network.
+    /// [`UnknownSubjectError`] if the node, resource, network or failure domain is unknown or ambiguous.
     pub fn apply(&self, spec: &ClusterSpec, view: &mut View) -> Result<(), UnknownSubject> {
         match self {
             Self::Node(name, standing) => self::node(view, name, *standing),
@@ -119,7 +119,7 @@ impl Hypothesis {
         }
     }
 
-    /// For how many milliseconds this failure suspends quorum, if that is longer than a lease.
+    /// The time in milliseconds for which this failure suspends quorum, if that is longer than a lease.
     pub(crate) fn quorum_gap_ms(&self, view: &View) -> Option<u64> {
         let Self::Node(name, Standing::Down) = self else { return None };
         view.conditions.quorum_gaps_ms.get(name).copied()
@@ -134,7 +134,7 @@ fn check_node_exists(view: &View, name: &NodeName) -> Result<(), UnknownSubject>
     Err(UnknownSubject::Node(name.clone(), names.join(", ")))
 }
 
-/// Whether a text can be the name of a network, or an address.
+/// Whether the text has the syntax of a network name or an IP address.
 fn is_plain(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
     (1..=64).contains(&text.len()) && text.chars().all(is_plain)
@@ -143,11 +143,11 @@ fn is_plain(text: &str) -> bool {
 fn network(view: &mut View, text: &str) -> Result<(), UnknownSubject> {
     let Some(name) = networks::named(view, text).map(str::to_owned) else {
         let names: Vec<&str> = networks::names(view).into_iter().collect();
-        let there_are = match names.as_slice() {
-            [] => "nothing is known of the nodes' networks".to_owned(),
-            names => format!("there are: {}, or say a node's address on one", names.join(", ")),
+        let hint = match names.as_slice() {
+            [] => "no information about the nodes' networks is available".to_owned(),
+            names => format!("known networks: {}; a node's address on a network is also accepted", names.join(", ")),
         };
-        return Err(UnknownSubject::Network(text.to_owned(), there_are));
+        return Err(UnknownSubject::Network(text.to_owned(), hint));
     };
     disconnect(view, |view| networks::lose(view, &name));
     Ok(())
@@ -173,17 +173,17 @@ fn node(view: &mut View, name: &NodeName, standing: Standing) -> Result<(), Unkn
     }
     disconnect(view, |view| networks::lose_nodes(view, std::slice::from_ref(name)));
     if view.conditions.quorum_gaps_ms.contains_key(name) {
-        // The survivors' leases end before quorum returns.
+        // The survivors' leases expire before quorum returns.
         let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
-        for copy in copies.filter(|copy| copy.node != *name) {
-            copy.resources.clear();
+        for instance in copies.filter(|instance| instance.node != *name) {
+            instance.resources.clear();
         }
     }
     Ok(())
 }
 
-/// Applies a fault that takes nodes away from the cluster. Their groups become free when their takeover waits end, or
-/// only after a confirmation. That also holds for a node that is merely cut off: it cannot report that it has stopped.
+/// Applies a fault that disconnects nodes. Their groups can be taken over after the takeover delay, or only after a
+/// confirmation. That also holds for a node that is merely isolated, because it cannot report that it has stopped.
 fn disconnect(view: &mut View, fault: impl FnOnce(&mut View)) {
     let before: Vec<bool> = view.nodes.iter().map(|node| node.standing.is_available()).collect();
     fault(view);
@@ -194,11 +194,11 @@ fn disconnect(view: &mut View, fault: impl FnOnce(&mut View)) {
     });
     for (node, _) in gone {
         for (name, group) in groups.iter_mut() {
-            let Some(copy) = group.copies.iter_mut().find(|copy| copy.node == node.name) else { continue };
+            let Some(instance) = group.copies.iter_mut().find(|instance| instance.node == node.name) else { continue };
             let wait_ms = conditions.takeover_waits_ms.get(name).and_then(|waits| waits.get(&node.name));
-            copy.promotion = None;
-            copy.takeover = match (group.kept_if_lost.get(&node.name), wait_ms) {
-                _ if copy.takeover != Takeover::Now => continue,
+            instance.promotion = None;
+            instance.takeover = match (group.kept_if_lost.get(&node.name), wait_ms) {
+                _ if instance.takeover != Takeover::Now => continue,
                 (Some(reason), _) => Takeover::Never(reason.clone()),
                 (None, Some(ms @ 1..)) => Takeover::At(now.unix_ms.saturating_add(*ms)),
                 (None, _) => Takeover::Now,
@@ -207,19 +207,19 @@ fn disconnect(view: &mut View, fault: impl FnOnce(&mut View)) {
     }
 }
 
-/// The group that a resource's name means.
+/// Finds the group that contains the named resource.
 fn subject(
     spec: &ClusterSpec,
     group: Option<&GroupName>,
     name: &ResourceName,
 ) -> Result<GroupName, UnknownSubject> {
-    let has_it = spec.groups.iter().filter(|one| group.is_none_or(|group| one.name == *group));
-    let has_it: Vec<&GroupName> = has_it
-        .filter(|one| one.resources.iter().any(|resource| resource.name == *name))
-        .map(|one| &one.name)
+    let matching = spec.groups.iter().filter(|candidate| group.is_none_or(|group| candidate.name == *group));
+    let matching: Vec<&GroupName> = matching
+        .filter(|candidate| candidate.resources.iter().any(|resource| resource.name == *name))
+        .map(|candidate| &candidate.name)
         .collect();
-    match has_it.as_slice() {
-        [one] => Ok((*one).clone()),
+    match matching.as_slice() {
+        [owner] => Ok((*owner).clone()),
         [] => {
             Err(UnknownSubject::Resource(group.map_or(name.to_string(), |group| format!("{group}/{name}"))))
         }
@@ -230,8 +230,8 @@ fn subject(
     }
 }
 
-/// A resource fails where it runs (only on one node, if so said), so often that its policy gives that
-/// node up.
+/// Marks a resource as failed wherever it may run (or on the node `only`), and records enough failures to exceed its
+/// restart limit.
 fn fail(
     spec: &ClusterSpec,
     view: &mut View,
@@ -239,23 +239,23 @@ fn fail(
     name: &ResourceName,
     only: Option<&NodeName>,
 ) {
-    let Some(of_file) = spec.group(group) else { return };
-    let policy = of_file.resources.iter().find(|one| one.name == *name).map(|one| &one.policy);
-    let limit = policy.and_then(|policy| policy.restarts).or(of_file.policy.restarts);
-    let put_up_with = limit.map_or(crate::problem::RESTARTS.max, |limit| limit.max);
+    let Some(group_spec) = spec.group(group) else { return };
+    let policy = group_spec.resources.iter().find(|resource| resource.name == *name).map(|resource| &resource.policy);
+    let limit = policy.and_then(|policy| policy.restarts).or(group_spec.policy.restarts);
+    let tolerated = limit.map_or(crate::problem::RESTARTS.max, |limit| limit.max);
     let now_ms = view.now.unix_ms;
     let Some(known) = view.groups.get_mut(group) else { return };
     let mut failed = Vec::new();
-    for copy in known.copies.iter_mut().filter(|copy| only.is_none_or(|node| copy.node == *node)) {
-        let state = copy.resources.entry(name.clone()).or_insert(State::Offline);
+    for instance in known.copies.iter_mut().filter(|instance| only.is_none_or(|node| instance.node == *node)) {
+        let state = instance.resources.entry(name.clone()).or_insert(State::Offline);
         if state.may_run() {
             *state = State::Failed;
-            failed.push(copy.node.clone());
+            failed.push(instance.node.clone());
         }
     }
     for node in failed {
-        let one = Failure { resource: name.clone(), node, at_ms: now_ms, at_start: false };
-        known.failures.extend(std::iter::repeat_n(one, put_up_with as usize + 1));
+        let failure = Failure { resource: name.clone(), node, at_ms: now_ms, at_start: false };
+        known.failures.extend(std::iter::repeat_n(failure, tolerated as usize + 1));
     }
 }
 
@@ -266,12 +266,12 @@ fn broken(
     node: &NodeName,
 ) -> Result<(), UnknownSubject> {
     check_node_exists(view, node)?;
-    for one in view.nodes.iter_mut().filter(|one| one.name == *node) {
-        let reason = "supposed to be broken".to_owned();
-        one.not_ready.push(NotReady { kind: kind.clone(), resource: None, reason, degree: Degree::Unable });
+    for member in view.nodes.iter_mut().filter(|member| member.name == *node) {
+        let reason = "simulated failure".to_owned();
+        member.not_ready.push(NotReady { kind: kind.clone(), resource: None, reason, degree: Degree::Unable });
     }
     let of_type = spec.groups.iter().flat_map(|group| {
-        group.resources.iter().filter(|one| one.kind == *kind).map(|one| (&group.name, &one.name))
+        group.resources.iter().filter(|resource| resource.kind == *kind).map(|resource| (&group.name, &resource.name))
     });
     for (group, name) in of_type {
         fail(spec, view, group, name, Some(node));

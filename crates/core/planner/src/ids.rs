@@ -1,43 +1,43 @@
-//! Places in tables. A group, a node or a resource is looked up by name once, when the problem is
-//! built, and is a number of its own kind from then on.
+//! Typed indices. Groups, nodes and resources are looked up by name once, when the problem is built, and are
+//! identified by an index of their own type from then on.
 
 use std::marker::PhantomData;
 use std::ops::{Index, IndexMut};
 
-macro_rules! place {
+macro_rules! index_type {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) struct $name(pub(crate) usize);
 
         impl From<usize> for $name {
-            fn from(place: usize) -> Self {
-                Self(place)
+            fn from(index: usize) -> Self {
+                Self(index)
             }
         }
 
         impl From<$name> for usize {
-            fn from(place: $name) -> usize {
-                place.0
+            fn from(index: $name) -> usize {
+                index.0
             }
         }
     };
 }
 
-place!(
-    /// A node, in the order of joining.
+index_type!(
+    /// The index of a node, in join order.
     NodeIx
 );
-place!(
-    /// A group, in the order of names.
+index_type!(
+    /// The index of a group, in name order.
     GroupIx
 );
-place!(
-    /// A resource of its group, in the file's order.
+index_type!(
+    /// The index of a resource within its group, in configuration order.
     ResourceIx
 );
 
-/// A table with a row for each of something.
+/// A vector that is indexed by the typed index `I`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct IndexVec<I, T> {
     rows: Vec<T>,
@@ -60,8 +60,8 @@ impl<I: Copy + From<usize> + Into<usize>, T> IndexVec<I, T> {
         self.rows.len()
     }
 
-    pub(crate) fn get(&self, place: I) -> Option<&T> {
-        self.rows.get(place.into())
+    pub(crate) fn get(&self, index: I) -> Option<&T> {
+        self.rows.get(index.into())
     }
 
     pub(crate) fn places(&self) -> impl DoubleEndedIterator<Item = I> + Clone + use<I, T> {
@@ -69,7 +69,7 @@ impl<I: Copy + From<usize> + Into<usize>, T> IndexVec<I, T> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (I, &T)> {
-        self.rows.iter().enumerate().map(|(place, row)| (I::from(place), row))
+        self.rows.iter().enumerate().map(|(index, row)| (I::from(index), row))
     }
 
     pub(crate) fn into_rows(self) -> Vec<T> {
@@ -83,13 +83,13 @@ impl<I: Copy + From<usize> + Into<usize>, T> IndexVec<I, T> {
 
 impl<I: Copy + Into<usize>, T> Index<I> for IndexVec<I, T> {
     type Output = T;
-    fn index(&self, place: I) -> &T {
-        &self.rows[place.into()]
+    fn index(&self, index: I) -> &T {
+        &self.rows[index.into()]
     }
 }
 
 impl<I: Copy + Into<usize>, T> IndexMut<I> for IndexVec<I, T> {
-    fn index_mut(&mut self, place: I) -> &mut T {
-        &mut self.rows[place.into()]
+    fn index_mut(&mut self, index: I) -> &mut T {
+        &mut self.rows[index.into()]
     }
 }

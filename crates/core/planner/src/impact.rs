@@ -1,6 +1,6 @@
 //! The impact of a failure on each group: whether it keeps running, where it goes, and how long it waits.
 //!
-//! `check`, the console and the forecast in `status` all call [`Baseline::after`], which asks the planner itself.
+//! `check`, the console and the forecast in `status` all call [`Baseline::simulate`], which runs the planner itself.
 
 use crate::foresight::settled_by;
 use crate::hypothesis::Hypothesis;
@@ -11,16 +11,16 @@ use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a failure does to a group that provides its service without that failure.
+/// The effect of a failure on a group that would otherwise provide its service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Impact {
     /// A clone loses an instance, and its service continues.
     Continues,
     /// Another node starts the group, or becomes its primary.
     Takeover {
-        /// That node.
+        /// The node that takes over.
         to: NodeName,
-        /// Milliseconds from the failure until it may begin.
+        /// Milliseconds from the failure until the takeover may begin.
         after_ms: u64,
         /// The group has exceeded its failure limit on that node, so the attempt is likely to fail.
         is_retry: bool,
@@ -46,21 +46,21 @@ pub struct Aftermath {
     pub impacts: BTreeMap<GroupName, Impact>,
 }
 
-/// The cluster without a failure, once its current plan is carried out.
+/// The cluster without a failure, after its current plan has been executed.
 #[derive(Debug)]
 pub struct Baseline<'a> {
     spec: &'a ClusterSpec,
     groups: BTreeMap<&'a GroupName, &'a GroupSpec>,
     /// The view to which failures are applied.
     pub view: View,
-    /// For each group that provides its service: the nodes that do, which for a clone with roles are its primaries.
+    /// For each group that provides its service: the serving nodes. For a clone with roles, these are its primaries.
     pub serving: BTreeMap<GroupName, Vec<NodeName>>,
     /// The planner's reason for the placement of each group.
     pub reasons: BTreeMap<GroupName, String>,
 }
 
 impl<'a> Baseline<'a> {
-    /// Costs one plan.
+    /// Computes the baseline. Runs the planner once.
     #[must_use]
     pub fn new(spec: &'a ClusterSpec, view: &View) -> Self {
         let groups: BTreeMap<_, _> = spec.groups.iter().map(|group| (&group.name, group)).collect();
@@ -74,7 +74,7 @@ impl<'a> Baseline<'a> {
         Self { spec, groups, view, serving, reasons }
     }
 
-    /// The cluster after these failures, all at once; `None` if one of them names something unknown. Costs one plan.
+    /// Simulates simultaneous failures; `None` if one of them names an unknown object. Runs the planner once.
     #[must_use]
     pub fn after(&self, failures: &[Hypothesis]) -> Option<Aftermath> {
         let mut view = self.view.clone();
@@ -89,8 +89,8 @@ impl<'a> Baseline<'a> {
             let serving = serving_nodes(group, report, &view, &available);
             let change = |node: &NodeName| changes.get(&(&report.group, node)).map(|ms| gap_ms.max(*ms));
             if serving.iter().any(|node| before.contains(node) && change(node).is_none()) {
-                let mut copies = self.view.groups.get(&report.group)?.copies.iter();
-                return copies.any(|copy| !available.contains(&copy.node)).then_some(Impact::Continues);
+                let mut instances = self.view.groups.get(&report.group)?.copies.iter();
+                return instances.any(|instance| !available.contains(&instance.node)).then_some(Impact::Continues);
             }
             let Some(node) = serving.iter().min_by_key(|node| before.contains(node)) else {
                 return Some(Impact::Down { reason: report.reason.clone() });
@@ -114,23 +114,23 @@ fn available_nodes(view: &View) -> BTreeSet<&NodeName> {
     view.nodes.iter().filter(|node| is_there(node.standing)).map(|node| &node.name).collect()
 }
 
-/// The nodes on which a group provides its service after a plan. A group that the planner leaves alone, as in
-/// maintenance mode, keeps its place on a lost node or with nothing running: neither counts.
+/// The nodes on which a group provides its service after a plan. A frozen group (in maintenance mode, for example)
+/// keeps its placement even on a lost node or with nothing running; neither case counts as serving.
 fn serving_nodes<'r>(
     group: &GroupSpec,
     report: &'r GroupReport,
     view: &View,
     available: &BTreeSet<&NodeName>,
 ) -> Vec<&'r NodeName> {
-    let copies = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
-    let runs_on = |node: &NodeName| copies.iter().any(|copy| copy.node == *node && copy.is_running(group));
+    let instances = view.groups.get(&group.name).map_or(&[][..], |known| &known.copies);
+    let runs_on = |node: &NodeName| instances.iter().any(|instance| instance.node == *node && instance.is_running(group));
     let places = report.places.iter().filter(|place| place.primary || !group.has_primaries());
     let nodes = places.map(|place| &place.node).filter(|node| available.contains(node));
     nodes.filter(|node| report.outcome != Outcome::Frozen || runs_on(node)).collect()
 }
 
-/// The groups and nodes on which a plan starts or promotes something, each with the milliseconds until the last of these
-/// steps may begin, counting only waits for leases.
+/// The groups and nodes on which a plan starts or promotes something, each with the milliseconds until the last of
+/// these steps may begin, counting only waits for leases.
 fn changes(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName), u64> {
     let mut waits_ms: BTreeMap<usize, u64> = BTreeMap::new();
     let mut changes = BTreeMap::new();
@@ -149,9 +149,9 @@ fn changes(plan: &Plan, now_ms: u64) -> BTreeMap<(&GroupName, &NodeName), u64> {
 /// Whether a node is chosen only because its retry delay has passed.
 fn is_retry(spec: &ClusterSpec, view: &View, group: &GroupName, node: &NodeName) -> bool {
     let Some(known) = view.groups.get(group) else { return false };
-    let is_running = |copy: &crate::CopyView| spec.group(group).is_some_and(|spec| copy.is_running(spec));
+    let is_running = |instance: &crate::CopyView| spec.group(group).is_some_and(|spec| instance.is_running(spec));
     if !known.failures.iter().any(|failure| failure.node == *node)
-        || known.copies.iter().any(|copy| copy.node == *node && is_running(copy))
+        || known.copies.iter().any(|instance| instance.node == *node && is_running(instance))
     {
         return false;
     }

@@ -1,23 +1,22 @@
-//! The planner: where everything runs, why, and what would happen if.
+//! The planner: decides where each group runs, explains why, and simulates failures.
 //!
-//! One pure function, [`plan()`], makes steps and reasons out of what the administrator asked for (the
-//! declarative file, [`model::desired`]) and what is known ([`View`]). It reads no clock, draws no lot
-//! and keeps nothing: the same input gives the same plan, on every node, today and in ten years. It never
-//! fails; where something cannot be done, the report says so.
+//! One pure function, [`plan()`], computes steps and reasons from the cluster configuration ([`model::desired`]) and
+//! the observed state ([`View`]). It reads no clock, uses no randomness and keeps no state, so the same input produces
+//! the same plan on every node and at any later time. It never fails: the report explains whatever cannot be done.
 //!
-//! In stages, each in its room:
+//! Each stage has its own module:
 //!
-//! 1. `problem`: names are looked up, defaults filled in, failures counted.
-//! 2. `placement`: each group chooses its node, by a list of criteria that `docs/policies.md` tells.
-//! 3. `ordering`: the steps from here to there, and what each waits for.
-//! 4. `report`: why, in words and codes.
+//! 1. `problem` resolves names, applies defaults and counts failures.
+//! 2. `placement` chooses the nodes of each group, by the criteria documented in `docs/policies.md`.
+//! 3. `ordering` derives the steps from the current state to that placement, and their dependencies.
+//! 4. `report` produces the reasons, as messages and codes.
 //!
-//! Beside them: [`hypothesis`] applies a failure to a view, [`impact`] compares the plans before and after it,
+//! In addition, [`hypothesis`] applies a failure to a view, [`impact`] compares the plans before and after it,
 //! [`foresight`] does that for everything that can fail, [`verdicts`] gives each node's role for a group, [`check`]
-//! verifies plans with independent code, and [`answer`] is a plan as JSON.
+//! verifies plans with independent code, and [`answer`] is the JSON form of a plan.
 //!
-//! Deliberately absent: carrying out. A plan is complete; whoever executes it decides nothing, and makes
-//! a new one as soon as anything is not as the plan assumed.
+//! Execution is deliberately not part of this crate. A plan is complete: its executor makes no decisions, and requests
+//! a new plan as soon as one of the plan's assumptions no longer holds.
 
 pub mod answer;
 pub mod check;
@@ -48,12 +47,12 @@ pub use view::{
 use model::GroupName;
 use model::desired::ClusterSpec;
 
-/// Makes a plan: the steps to take, and the reasons.
+/// Computes a plan: the steps to execute and the reasons for them.
 pub fn plan(spec: &ClusterSpec, view: &View) -> Plan {
     plan_with(spec, view, None)
 }
 
-/// The same plan, with everything that was considered for one group. Nothing if there is no such group.
+/// Computes the same plan and returns one group's report with the verdict on every node; `None` for an unknown group.
 #[must_use]
 pub fn explain(spec: &ClusterSpec, view: &View, group: &GroupName) -> Option<GroupReport> {
     plan_with(spec, view, Some(group)).report.groups.into_iter().find(|report| report.group == *group)

@@ -1,12 +1,11 @@
 //! The networks over which nodes reach each other, and the effect of losing one of them.
 //!
-//! The nodes speak over every network that they share. As long as they share another, the loss of one
-//! moves nothing. Whoever shares none with a majority has to stop what it runs. A tiebreaker that votes counts for the
+//! Nodes communicate over every network that they share, so the loss of one network moves nothing while they share
+//! another. A node that shares no network with a majority must stop its groups. A voting tiebreaker counts toward the
 //! majority of the nodes that reach it.
 //!
-//! Addresses of groups are another matter: whoever comes to one over the network that failed does not
-//! reach it any more, wherever the group is. That is told, and moves nothing either: it would be reached
-//! no better on another node.
+//! Virtual IPs are a separate matter: clients on the failed network cannot reach them, wherever the group runs. This
+//! is reported but causes no move, because the address would be just as unreachable on another node.
 
 use crate::view::{NodeView, Standing, View};
 use model::desired::{ClusterSpec, Value};
@@ -14,20 +13,20 @@ use model::{GroupName, Network, NodeName, ResourceName};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// The networks that any node is on, by name.
+/// The names of all networks to which any node is attached.
 pub(crate) fn names(view: &View) -> BTreeSet<&str> {
     view.nodes.iter().flat_map(|node| node.networks.keys()).map(String::as_str).collect()
 }
 
-/// The name of a network, given that or the address of a node on it.
+/// Resolves a network name, or a node's address on a network, to the network name.
 pub(crate) fn named<'v>(view: &'v View, text: &str) -> Option<&'v str> {
     let address: Option<IpAddr> = text.parse().ok();
-    let is_meant = |(name, on): &(&String, &IpAddr)| *name == text || Some(**on) == address;
+    let matches = |(name, on): &(&String, &IpAddr)| *name == text || Some(**on) == address;
     let mut all = view.nodes.iter().flat_map(|node| &node.networks);
-    all.find(is_meant).map(|(name, _)| name.as_str())
+    all.find(matches).map(|(name, _)| name.as_str())
 }
 
-/// Takes a network away. Nodes that hear no majority any more are isolated.
+/// Removes a network from the view. Nodes that no longer reach a majority become isolated.
 pub(crate) fn lose(view: &mut View, name: &str) {
     let alone = votes_alone(view);
     for node in &mut view.nodes {
@@ -39,8 +38,8 @@ pub(crate) fn lose(view: &mut View, name: &str) {
     }
 }
 
-/// Takes nodes away at once. If the others are no majority, they have to stop too. Without knowledge of the networks, as
-/// for a file alone, no node is assumed to be cut off.
+/// Marks nodes as down simultaneously. If the survivors have no majority, they become isolated. Without network
+/// information, as in offline planning, no node is assumed to be isolated.
 pub(crate) fn lose_nodes(view: &mut View, names: &[NodeName]) {
     let is_known = !votes_alone(view) && view.nodes.iter().any(|node| !node.networks.is_empty());
     for node in view.nodes.iter_mut().filter(|node| names.contains(&node.name)) {
@@ -51,7 +50,7 @@ pub(crate) fn lose_nodes(view: &mut View, names: &[NodeName]) {
     }
 }
 
-/// Whether one of several nodes is left, and goes on: it has the only vote by now.
+/// Whether exactly one of several nodes is still available, which implies that it holds the only vote.
 fn votes_alone(view: &View) -> bool {
     view.nodes.len() > 1 && view.nodes.iter().filter(|node| is_there(node)).count() == 1
 }
@@ -65,37 +64,37 @@ fn isolate_minorities(view: &mut View) {
     }
 }
 
-/// What the loss of a network would leave, in words.
+/// Describes the connectivity that remains after the loss of a network.
 pub(crate) fn leaves(view: &View, name: &str) -> String {
-    let mut then = view.clone();
-    lose(&mut then, name);
-    let there = |node: &&NodeView| is_there(node);
+    let mut result = view.clone();
+    lose(&mut result, name);
+    let available = |node: &&NodeView| is_there(node);
     let others: BTreeSet<&str> =
-        then.nodes.iter().filter(there).flat_map(|node| node.networks.keys()).map(String::as_str).collect();
+        result.nodes.iter().filter(available).flat_map(|node| node.networks.keys()).map(String::as_str).collect();
     let others = others.into_iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(" and ");
     let cut_off: Vec<&str> = view
         .nodes
         .iter()
-        .zip(&then.nodes)
+        .zip(&result.nodes)
         .filter(|(before, after)| is_there(before) && !is_there(after))
         .map(|(before, _)| before.name.as_str())
         .collect();
     match cut_off.as_slice() {
-        [] if others.is_empty() => "a node alone needs no network".to_owned(),
-        [] => format!("the nodes still hear each other over network {others}"),
-        all if !then.nodes.iter().any(is_there) => match all {
-            [one] => format!("{one} hears no other node"),
-            _ => "no node hears a majority of the others any more: a node without quorum stops its groups"
+        [] if others.is_empty() => "a single node needs no network".to_owned(),
+        [] => format!("the nodes can still reach each other over network {others}"),
+        all if !result.nodes.iter().any(is_there) => match all {
+            [name] => format!("{name} cannot reach any other node"),
+            _ => "no node can reach a majority, so all nodes lose quorum and stop their groups"
                 .to_owned(),
         },
-        [one] => format!("{one} is cut off from the majority, which goes on over network {others}"),
-        some => {
-            format!("{} are cut off from the majority, which goes on over network {others}", some.join(", "))
+        [name] => format!("{name} is cut off from the majority, which continues over network {others}"),
+        several => {
+            format!("{} are cut off from the majority, which continues over network {others}", several.join(", "))
         }
     }
 }
 
-/// Addresses of groups that are in a network.
+/// The virtual IPs whose subnet contains a node's address on the named network.
 pub(crate) fn addresses<'s>(
     spec: &'s ClusterSpec,
     view: &View,
@@ -103,12 +102,12 @@ pub(crate) fn addresses<'s>(
 ) -> Vec<(&'s GroupName, &'s ResourceName, IpAddr)> {
     let nodes: Vec<IpAddr> = view.nodes.iter().filter_map(|node| node.networks.get(name).copied()).collect();
     let resources =
-        spec.groups.iter().flat_map(|group| group.resources.iter().map(move |one| (&group.name, one)));
-    let address = |(group, one): (&'s GroupName, &'s model::desired::ResourceSpec)| {
-        let Some(Value::Text(text)) = one.parameters.get("address") else { return None };
+        spec.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
+    let address = |(group, resource): (&'s GroupName, &'s model::desired::ResourceSpec)| {
+        let Some(Value::Text(text)) = resource.parameters.get("address") else { return None };
         let network: Network = text.parse().ok()?;
-        let is_in_it = nodes.iter().any(|node| holds(network, *node));
-        (one.kind.as_str() == "ip-address" && is_in_it).then_some((group, &one.name, network.address))
+        let is_on_network = nodes.iter().any(|node| holds(network, *node));
+        (resource.kind.as_str() == "ip-address" && is_on_network).then_some((group, &resource.name, network.address))
     };
     resources.filter_map(address).collect()
 }
@@ -116,25 +115,25 @@ pub(crate) fn addresses<'s>(
 /// Whether an address is in a network.
 fn holds(network: Network, address: IpAddr) -> bool {
     match (network.address, address) {
-        (IpAddr::V4(one), IpAddr::V4(other)) => {
-            let differ = one.to_bits() ^ other.to_bits();
+        (IpAddr::V4(base), IpAddr::V4(other)) => {
+            let differ = base.to_bits() ^ other.to_bits();
             differ.leading_zeros() >= u32::from(network.prefix_bits)
         }
-        (IpAddr::V6(one), IpAddr::V6(other)) => {
-            let differ = one.to_bits() ^ other.to_bits();
+        (IpAddr::V6(base), IpAddr::V6(other)) => {
+            let differ = base.to_bits() ^ other.to_bits();
             differ.leading_zeros() >= u32::from(network.prefix_bits)
         }
         _ => false,
     }
 }
 
-/// A node that runs something and hears others, if there is a way.
+/// Whether the node is a full member with quorum.
 fn is_there(node: &NodeView) -> bool {
     crate::placement::is_there(node.standing)
 }
 
-/// The nodes that keep quorum: the best-connected voter that reaches a majority of the votes, and all nodes that reach it.
-/// Empty if there is no such voter.
+/// The nodes that keep quorum: the best-connected voter that reaches a majority of the votes, and all nodes that reach
+/// it. Empty if there is no such voter.
 fn majority(view: &View) -> BTreeSet<NodeName> {
     let conditions = &view.conditions;
     let (voters, tiebreaker_votes) = electorate(view);
@@ -158,18 +157,18 @@ fn majority(view: &View) -> BTreeSet<NodeName> {
         let present = reached.count() + usize::from(has_tiebreaker);
         (present * 2 > votes).then_some(followers)
     };
-    let (everybody, mut largest) = (available().count(), BTreeSet::new());
+    let (total, mut largest) = (available().count(), BTreeSet::new());
     for followers in available().filter(|node| can_vote(&node.name)).filter_map(followers_of) {
         largest = std::cmp::max_by_key(followers, largest, BTreeSet::len);
-        if largest.len() == everybody {
+        if largest.len() == total {
             break;
         }
     }
     largest
 }
 
-/// The nodes that vote, and whether a tiebreaker does. Where the voters are unknown, all members vote, and a tiebreaker
-/// does if their number is even.
+/// The voting nodes, and whether a tiebreaker votes. If the voters are unknown, all members are assumed to vote, and
+/// a tiebreaker is assumed to vote if their number is even.
 fn electorate(view: &View) -> (BTreeSet<&NodeName>, bool) {
     if !view.conditions.voters.is_empty() {
         return (view.conditions.voters.iter().collect(), view.conditions.tiebreaker.is_some());

@@ -1,31 +1,31 @@
-//! A moment, with its local date, weekday and hour.
+//! Converts a Unix time to the local date, weekday and hour.
 //!
-//! Rules and windows are in local time. Which offset from UTC a place has at a moment, its time zone
-//! says, and whoever asks the planner knows it; the rest is arithmetic.
+//! Rules and failback windows use local time. The caller supplies the UTC offset of its time zone at that moment; the
+//! rest is arithmetic.
 
 use crate::view::Now;
 use model::desired::{Date, Day};
 
-/// In milliseconds.
+/// The length of a day in milliseconds.
 const DAY_MS: i64 = 86_400_000;
 
 /// Days from 0000-03-01 to 1970-01-01. Years that begin in March have their leap day last.
 const EPOCH: i64 = 719_468;
 
-/// Days in 400 years, after which the calendar begins anew.
+/// Days in 400 years, the period of the Gregorian calendar.
 const ERA: i64 = 146_097;
 
-/// The last moment that has a date here: the end of the year 9999.
+/// The last supported time in Unix milliseconds: the end of the year 9999.
 const LAST_MS: i64 = 253_402_300_799_999;
 
 impl Now {
-    /// The moment so many milliseconds after 1970 (in UTC), where local time is so many seconds ahead of
-    /// UTC. What is before 1970 there, or after 9999, counts as its first or last moment.
+    /// Builds the moment from Unix milliseconds and the local UTC offset in seconds. The local time is clamped to the
+    /// years 1970 to 9999.
     #[must_use]
-    pub fn at(unix_ms: u64, ahead_of_utc_s: i32) -> Self {
+    pub fn at(unix_ms: u64, utc_offset_s: i32) -> Self {
         let local_ms = i64::try_from(unix_ms)
             .unwrap_or(i64::MAX)
-            .saturating_add(i64::from(ahead_of_utc_s) * 1_000)
+            .saturating_add(i64::from(utc_offset_s) * 1_000)
             .clamp(0, LAST_MS);
         let (days, of_day_ms) = (local_ms / DAY_MS, local_ms % DAY_MS);
         // 1970-01-01 was a Thursday.
@@ -39,16 +39,16 @@ impl Now {
     }
 }
 
-/// The date so many days after 1970-01-01, by the rules of the Gregorian calendar (ISO 8601).
+/// Converts days since 1970-01-01 to a date in the Gregorian calendar (ISO 8601).
 fn date(days: i64) -> Date {
     let days = days + EPOCH;
-    let (era, of_era) = (days / ERA, days % ERA);
-    // A leap day every 4 years, but not every 100, but every 400.
-    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    // Five months from March on have 153 days, and so have the next five.
-    let month_from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month_from_march + 2) / 5 + 1;
+    let (era, day_of_era) = (days / ERA, days % ERA);
+    // Every 4th year is a leap year, except every 100th, unless it is also a 400th.
+    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    // March to July have 153 days, and so do August to December.
+    let month_from_march = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
     let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
     let year = era * 400 + year_of_era + i64::from(month <= 2);
     Date {
@@ -62,8 +62,8 @@ fn date(days: i64) -> Date {
 mod tests {
     use super::*;
 
-    fn shown(unix_ms: u64, ahead_of_utc_s: i32) -> String {
-        let now = Now::at(unix_ms, ahead_of_utc_s);
+    fn shown(unix_ms: u64, utc_offset_s: i32) -> String {
+        let now = Now::at(unix_ms, utc_offset_s);
         format!("{} {} {:02}", now.day.as_str(), now.date, now.hour)
     }
 

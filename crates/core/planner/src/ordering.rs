@@ -1,13 +1,12 @@
-//! Orders the steps from the present state to the chosen places: each step, and the steps that it waits for.
+//! Derives the steps from the current state to the chosen placement, and the dependencies between them.
 //!
-//! First is decided what goes on without a break ([`continuity`]); whatever else runs and needs something
-//! that does not, is stopped and started again. Then each group gets its steps on each node ([`within`]),
-//! and steps of different groups are put in order ([`between`]). Nothing waits for anything that it does
-//! not need: there is no order but by these edges.
+//! [`continuity`] first determines which resources keep running; a running resource whose dependency is interrupted is
+//! stopped and started again. [`within`] then creates the steps of each group on each node, and [`between`] orders the
+//! steps of different groups. These edges are the only ordering, so no step waits unnecessarily.
 //!
-//! Stops never wait for starts. That is why the steps cannot go in a circle, whatever the policies say. A
-//! running resource that is handed over leaves one node by coming up on another, so that step may wait for
-//! itself (two that are never together change places): then it is stopped and started like any other.
+//! A stop never waits for a start, so no policy can produce a cycle of steps. Live migration is the exception: it
+//! vacates one node by starting on another, so it can transitively wait for itself (when two `never_with` groups swap
+//! nodes). In that case the group is stopped and started like any other.
 
 mod between;
 mod continuity;
@@ -23,15 +22,15 @@ use crate::plan::Step;
 use crate::problem::Problem;
 use draft::Draft;
 
-/// The steps, and what they mean for each group.
+/// The ordered steps, and their effect on each group.
 pub(crate) struct Ordered {
     pub(crate) steps: Vec<Step>,
-    /// Whether there is a step with it.
+    /// Whether the group has at least one step.
     pub(crate) is_touched: IndexVec<GroupIx, bool>,
     pub(crate) continuity: Continuity,
 }
 
-/// Draws the steps up, and puts them in order.
+/// Creates the steps and sorts them by their dependencies.
 pub(crate) fn steps(problem: &Problem<'_>, placement: &Placement) -> Ordered {
     let continuity = continuity::find(problem, placement);
     let mut draft = draw(problem, placement, &continuity, IndexVec::filled(problem.groups.len(), false));

@@ -1,17 +1,16 @@
-//! Chooses the node of each group.
+//! Chooses the nodes of each group.
 //!
-//! Groups choose one after the other. The more important chooses first; whoever is needed chooses before
-//! whoever needs it; then names decide, never the order of the file. Each takes, of the nodes where it
-//! *can* be ([`bars`]), the one that is best for it by one fixed list of criteria ([`keys`]), given those
-//! that chose before it. What runs, and may stay, is counted where it is by everybody who chooses
-//! earlier, so a newcomer moves nobody who is as important as it is.
+//! Groups are placed one at a time: higher priority first, dependencies before their dependents, and then by name,
+//! never by position in the configuration. Among the nodes that satisfy the hard [`constraints`], each group gets the
+//! best one by a fixed list of [`criteria`], given the groups placed before it. A running group that may stay counts
+//! on its current node even before its turn, so a new group never displaces one of equal or higher priority.
 //!
-//! If somebody finds no place that way, because others that are free to be elsewhere chose before it,
-//! [`search`] looks for an arrangement of these in which it does.
+//! If a group gets no node because earlier groups took nodes that they do not need, [`search`] looks for another
+//! assignment of those groups that leaves room for it.
 //!
-//! A choice may make another one better (a group left, and made room), so the passes are repeated, each
-//! as if the one before had been carried out, until nothing changes: planning again after a plan changes
-//! nothing.
+//! One choice can improve the options of another group, for example by freeing capacity. So passes are repeated, each
+//! assuming that the previous one has been executed, until nothing changes. As a result, planning again after a plan
+//! has been executed produces no steps.
 
 mod bars;
 mod clones;
@@ -32,120 +31,120 @@ use crate::problem::{Aim, Frozen, Problem};
 use room::Room;
 use std::collections::BTreeMap;
 
-/// So many passes are made at most. Two are usual, and more than three were never seen; the bound is
-/// for policies that contradict each other.
+/// Maximum number of passes. Two are typical and more than three have never been observed; the limit guards against
+/// contradictory policies.
 const PASSES_MAX: usize = 8;
 
-/// A node that was chosen.
+/// A node chosen for a group, and the role on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Chosen {
     pub(crate) node: NodeIx,
     pub(crate) primary: bool,
 }
 
-/// The decision about a group.
+/// The placement decision for a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Choice {
-    /// Where it is to be.
+    /// The chosen nodes.
     pub(crate) places: Vec<Chosen>,
     pub(crate) why: PlacementReason,
-    /// What became of each node that was weighed. Empty where the group stays without a question.
+    /// The verdict on each evaluated node. Empty if the decision required no evaluation.
     pub(crate) weighed: Vec<(NodeIx, Verdict)>,
 }
 
-/// The reason for a group's place.
+/// The reason for a group's placement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PlacementReason {
-    /// It stays: nothing speaks against it, and its policy keeps it.
+    /// The group stays: no constraint excludes its node, and its failback policy keeps it there.
     Stays,
-    /// It is the best place.
+    /// The chosen node is the best candidate.
     Best,
-    /// Nothing is done with it.
+    /// The cluster takes no action on the group.
     Frozen(Frozen),
-    /// The administrator wants it offline.
+    /// An administrator set the group offline.
     WantedOffline,
-    /// A resource of it failed, and its policy stops the group.
+    /// This resource failed with `on_fail = "stop"`.
     StoppedBy(crate::ids::ResourceIx),
-    /// What it needs will not be online.
+    /// This `start_after` dependency will not be online.
     Needs(Aim),
-    /// It was moved for failures as often as it may be: so often, until then.
+    /// The group has reached its failover limit: the number of failovers, and the retry time in Unix milliseconds.
     GivenUp(u32, u64),
-    /// A node that is not there may still run it.
+    /// This unavailable node may still be running the group.
     Held(NodeIx),
-    /// There is no node where it can be.
+    /// No node is eligible.
     Nowhere,
 }
 
 /// The verdict on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It was chosen.
+    /// The node was chosen.
     Chosen,
-    /// The group cannot be there.
+    /// A hard constraint excludes the node.
     Barred(Bar),
-    /// A chosen one is better, by this.
+    /// A chosen node ranks higher on this criterion.
     Less(Criterion),
-    /// It would be better, and somebody else would find no place then.
+    /// The node ranks higher, but choosing it would leave another group without a node.
     Yields,
-    /// None was chosen, though it could be: as many as wanted are there.
+    /// The node is eligible, but the maximum number of instances is already placed.
     Enough,
 }
 
-/// Where everything is to be.
+/// The placement of all groups.
 pub(crate) struct Placement {
     pub(crate) choices: IndexVec<GroupIx, Choice>,
-    /// Why a group could not stay where it was.
+    /// For each group that cannot stay: its current node and the constraint that excludes it.
     pub(crate) left: BTreeMap<GroupIx, (NodeIx, Bar)>,
 }
 
-/// Chooses for every group. For `focus`, every node is weighed, even if the group stays.
+/// Places every group. For the group `focus`, every node is evaluated even if the group stays.
 pub(crate) fn place(problem: &Problem<'_>, focus: Option<GroupIx>) -> Placement {
     let order = order::order(problem);
     let mut current = now(problem);
     let (mut choices, left) = pass(problem, &order, &current, true, focus);
-    // What the first pass said of a group is about what really runs, and stands unless a later one
-    // decides otherwise.
+    // The first pass explains its decisions by the observed state, so they are kept unless a later pass chooses other
+    // nodes.
     let mut passes = 1;
-    let is_asked = problem.groups.values().any(|group| group.asked.is_some());
+    let has_move_request = problem.groups.values().any(|group| group.asked.is_some());
     while passes < PASSES_MAX && !is_final(problem, &choices) {
         let places = IndexVec::new(choices.values().map(|choice| choice.places.clone()).collect());
-        // What was asked for in vain is forgotten, and may have kept others from something.
-        if places == current && (passes > 1 || !is_asked) {
+        // An infeasible move request may have affected other groups. It is dropped after the first pass, so a second
+        // pass is needed.
+        if places == current && (passes > 1 || !has_move_request) {
             break;
         }
         current = places;
         let (next, _) = pass(problem, &order, &current, false, focus);
         let merged = choices.into_rows().into_iter().zip(next.into_rows());
         choices =
-            IndexVec::new(merged.map(|(was, is)| if was.places == is.places { was } else { is }).collect());
+            IndexVec::new(merged.map(|(earlier, later)| if earlier.places == later.places { earlier } else { later }).collect());
         passes += 1;
     }
     Placement { choices, left }
 }
 
-/// Everybody chooses once.
+/// Places every group once.
 fn pass(
     problem: &Problem<'_>,
     order: &[GroupIx],
     current: &IndexVec<GroupIx, Vec<Chosen>>,
-    is_real: bool,
+    is_first: bool,
     focus: Option<GroupIx>,
 ) -> (IndexVec<GroupIx, Choice>, BTreeMap<GroupIx, (NodeIx, Bar)>) {
-    let mut room = Room::new(problem, current, is_real, focus);
+    let mut pass = Room::new(problem, current, is_first, focus);
     for group in order {
-        choose(&mut room, *group);
-        if room.choice(*group).why == PlacementReason::Nowhere {
-            search::make_room(&mut room, *group);
+        choose(&mut pass, *group);
+        if pass.choice(*group).why == PlacementReason::Nowhere {
+            search::make_room(&mut pass, *group);
         }
-        if room.choice(*group).why == PlacementReason::Best && search::is_free(&room, *group) {
-            room.free.push(*group);
+        if pass.choice(*group).why == PlacementReason::Best && search::is_free(&pass, *group) {
+            pass.free.push(*group);
         }
     }
-    room.into_choices()
+    pass.into_choices()
 }
 
-/// Nothing that a first pass decided can look different after it: everybody has a place, and nobody
-/// would leave it for a better one.
+/// Whether another pass cannot change the result: no group lacks a node or a dependency, may fail back, or is a clone.
 fn is_final(problem: &Problem<'_>, choices: &IndexVec<GroupIx, Choice>) -> bool {
     problem.groups.iter().zip(choices.values()).all(|((_, group), choice)| {
         !group.mobile
@@ -154,78 +153,77 @@ fn is_final(problem: &Problem<'_>, choices: &IndexVec<GroupIx, Choice>) -> bool 
     })
 }
 
-/// Chooses for one group.
-fn choose(room: &mut Room<'_>, group: GroupIx) {
-    room.take_up(group);
-    let choice = match decided(room, group) {
+/// Places one group.
+fn choose(pass: &mut Room<'_>, group: GroupIx) {
+    pass.take_up(group);
+    let choice = match decided(pass, group) {
         Some(choice) => choice,
-        None if room.problem.groups[group].is_clone() => clones::choose(room, group),
-        None => single::choose(room, group),
+        None if pass.problem.groups[group].is_clone() => clones::choose(pass, group),
+        None => single::choose(pass, group),
     };
-    room.settle(group, choice);
+    pass.settle(group, choice);
 }
 
-/// What is decided without weighing any node.
-fn decided(room: &Room<'_>, ix: GroupIx) -> Option<Choice> {
-    let group = &room.problem.groups[ix];
+/// The decision for a group that is frozen or must be offline, which requires no evaluation of nodes.
+fn decided(pass: &Room<'_>, ix: GroupIx) -> Option<Choice> {
+    let group = &pass.problem.groups[ix];
     if let Some(frozen) = group.frozen {
-        let here = group.copies.iter().filter(|copy| copy.is_here());
-        let places = here.map(|copy| Chosen { node: copy.node, primary: copy.view.primary });
+        let here = group.copies.iter().filter(|instance| instance.is_here());
+        let places = here.map(|instance| Chosen { node: instance.node, primary: instance.view.primary });
         return Some(Choice {
             places: places.collect(),
             why: PlacementReason::Frozen(frozen),
             weighed: Vec::new(),
         });
     }
-    let unmet = |any: &&Vec<Aim>| !any.is_empty() && !any.iter().any(|aim| room.will_serve(*aim));
+    let unmet = |any_of: &&Vec<Aim>| !any_of.is_empty() && !any_of.iter().any(|target| pass.will_serve(*target));
     let needs = || {
         group
             .start_after
             .iter()
             .find(unmet)
-            .and_then(|any| any.first())
-            .map(|aim| PlacementReason::Needs(*aim))
+            .and_then(|any_of| any_of.first())
+            .map(|target| PlacementReason::Needs(*target))
     };
-    let why = offline(room, ix).or_else(needs)?;
+    let why = offline(pass, ix).or_else(needs)?;
     Some(Choice { places: Vec::new(), why, weighed: Vec::new() })
 }
 
-/// Why a group is to be nowhere, wherever all others are.
-fn offline(room: &Room<'_>, ix: GroupIx) -> Option<PlacementReason> {
-    let (problem, group) = (room.problem, &room.problem.groups[ix]);
+/// The reason why a group must be offline regardless of the placement of other groups.
+fn offline(pass: &Room<'_>, ix: GroupIx) -> Option<PlacementReason> {
+    let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     if group.view.wanted_offline {
         return Some(PlacementReason::WantedOffline);
     }
-    let is_worn_out = || room.here(ix).all(|node| crate::problem::worn(problem, ix, node).is_some());
+    let is_exhausted = || pass.here(ix).all(|node| crate::problem::worn(problem, ix, node).is_some());
     let given_up = || {
         let (count, until_ms) = crate::problem::given_up(problem, ix).filter(|_| !group.is_clone())?;
-        is_worn_out().then_some(PlacementReason::GivenUp(count, until_ms))
+        is_exhausted().then_some(PlacementReason::GivenUp(count, until_ms))
     };
     let stopped_by = crate::problem::stopped_by(group).map(PlacementReason::StoppedBy);
     stopped_by.or_else(|| held(problem, ix).map(PlacementReason::Held)).or_else(given_up)
 }
 
-/// A lost node that may still run a group of which there is one, and of which nobody knows when it will
-/// not any more.
+/// A lost node that may still be running a non-clone group and has no known takeover time.
 fn held(problem: &Problem<'_>, ix: GroupIx) -> Option<NodeIx> {
     let group = &problem.groups[ix];
-    let holds = |copy: &&crate::problem::Copy<'_>| {
-        let gone = !bars::is_there(problem.nodes[copy.node].standing);
-        gone && copy.is_here() && matches!(copy.view.takeover, crate::view::Takeover::Never(_))
+    let holds = |instance: &&crate::problem::Copy<'_>| {
+        let gone = !bars::is_there(problem.nodes[instance.node].standing);
+        gone && instance.is_here() && matches!(instance.view.takeover, crate::view::Takeover::Never(_))
     };
-    (!group.is_clone()).then(|| group.copies.iter().find(holds).map(|copy| copy.node))?
+    (!group.is_clone()).then(|| group.copies.iter().find(holds).map(|instance| instance.node))?
 }
 
-/// Where everything is now.
+/// The current nodes of every group.
 fn now(problem: &Problem<'_>) -> IndexVec<GroupIx, Vec<Chosen>> {
     let places = |(_, group): (GroupIx, &crate::problem::Group<'_>)| {
-        let here = group.copies.iter().filter(|copy| copy.is_known_here());
+        let here = group.copies.iter().filter(|instance| instance.is_known_here());
         let mut places: Vec<Chosen> =
-            here.map(|copy| Chosen { node: copy.node, primary: copy.view.primary }).collect();
-        // Of a group that is found twice, what can be told to do things counts, and then the owner's.
-        places.sort_by_key(|at| {
-            let is_owned = group.on(at.node).is_some_and(|copy| copy.view.owned);
-            (!bars::is_there(problem.nodes[at.node].standing), !is_owned, at.node)
+            here.map(|instance| Chosen { node: instance.node, primary: instance.view.primary }).collect();
+        // If a group is found on several nodes, prefer an available node, and then the owner.
+        places.sort_by_key(|place| {
+            let is_owned = group.on(place.node).is_some_and(|instance| instance.view.owned);
+            (!bars::is_there(problem.nodes[place.node].standing), !is_owned, place.node)
         });
         if !group.is_clone() {
             places.truncate(1);

@@ -1,4 +1,4 @@
-//! A plan: the steps to take, in an order, and a report of the reasons.
+//! A plan: partially ordered steps and a report of the reasons.
 
 use crate::report::Report;
 use model::{GroupName, NodeName, ResourceName};
@@ -8,39 +8,39 @@ use serde::{Deserialize, Serialize};
 #[must_use]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What is to be done. Nothing: everything is as it should be, or cannot be better.
+    /// The steps to execute. Empty if the cluster is in its target state, or as close to it as possible.
     pub steps: Vec<Step>,
-    /// Where everything is to be, and why.
+    /// The placement of every group, with reasons.
     pub report: Report,
 }
 
-/// One thing to do.
+/// One action on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its number in this plan, from 0 on.
+    /// The index of the step in its plan, starting at 0.
     pub id: usize,
     /// The action to take.
     pub action: Action,
-    /// The group to take it with.
+    /// The group that the action applies to.
     pub group: GroupName,
-    /// With which resource of it; nothing: with the group.
+    /// The resource that the action applies to; `None` for an action on the whole group.
     pub resource: Option<ResourceName>,
-    /// The node on which it is taken.
+    /// The node that executes the step.
     pub node: NodeName,
-    /// Where to, if something is handed over.
+    /// The target node of a live migration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<NodeName>,
-    /// Not before this moment, in milliseconds since 1970: a lost node's lease has ended then.
+    /// The earliest time to execute the step, in Unix milliseconds. A lost node's lease has expired by then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_before_ms: Option<u64>,
-    /// Steps that must be done before.
+    /// The ids of the steps that must complete first.
     pub after: Vec<usize>,
     /// The reason for the step.
     pub reason: String,
 }
 
 impl Step {
-    /// What is done, in a line: `start web/ip on n1`.
+    /// A one-line summary: `start web/ip on n1`.
     #[must_use]
     pub fn in_short(&self) -> String {
         let resource = self.resource.as_ref().map_or_else(String::new, |resource| format!("/{resource}"));
@@ -53,26 +53,26 @@ impl Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Find out whether a resource runs.
+    /// Determine whether a resource is running.
     Probe,
-    /// Make a primary a replica.
+    /// Demote a primary to a replica.
     Demote,
     /// Stop a resource.
     Stop,
-    /// Write down that the node has the group no more.
+    /// Record that the node no longer owns the group.
     Release,
-    /// Write down that the node has the group.
+    /// Record that the node owns the group.
     Acquire,
     /// Start a resource.
     Start,
-    /// Make a replica the primary.
+    /// Promote a replica to primary.
     Promote,
-    /// Hand a running resource over to another node.
+    /// Live-migrate a running resource to another node.
     Migrate,
 }
 
 impl Action {
-    /// The word that stands for it in files and messages.
+    /// The name used in files and messages.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -1,8 +1,8 @@
-//! The file and the view, put together: every name looked up once, every default filled in.
+//! Combines the cluster configuration and the view: resolves every name once and applies all defaults.
 //!
-//! Decides nothing. What it prepares is what every later stage asks again and again: who looks at whom,
-//! what is where, what failed too often. Names that lead nowhere (the file is checked elsewhere, a view
-//! may be older than the file) are left out, so that a plan can be made from anything.
+//! This stage makes no decisions. It prepares what later stages query repeatedly: the relations between groups, the
+//! current instances, and the failure counts. Unresolvable names are dropped, so that any input yields a plan; the
+//! configuration is validated elsewhere, and a view may be older than the configuration.
 
 pub(crate) mod added;
 mod build;
@@ -23,36 +23,36 @@ use crate::ids::{GroupIx, IndexVec, NodeIx};
 use crate::view::{NotReady, Now, Standing};
 use std::collections::BTreeMap;
 
-/// The problem: the file and the view, with all names looked up.
+/// The planner's input: the configuration and the view, with all names resolved.
 pub(crate) struct Problem<'a> {
     pub(crate) now: Now,
     pub(crate) maintenance: bool,
     pub(crate) nodes: IndexVec<NodeIx, Node<'a>>,
     pub(crate) groups: IndexVec<GroupIx, Group<'a>>,
-    /// What nodes have and groups use, by number.
+    /// The names of the capacity measures that groups use. A measure is identified by its index here.
     pub(crate) measures: Vec<&'a str>,
-    /// Groups of which one at a time may be starting.
+    /// Sets of groups of which only one may be starting at a time.
     pub(crate) one_at_a_time: Vec<Vec<GroupIx>>,
 }
 
-/// A member.
+/// A member, or a former member that still has an instance.
 pub(crate) struct Node<'a> {
     pub(crate) name: &'a model::NodeName,
     pub(crate) standing: Standing,
-    /// Nodes that share a number fail together.
+    /// The id of the node's failure domain. Nodes with the same id fail together.
     pub(crate) domain: usize,
     pub(crate) attributes: BTreeMap<&'a str, &'a str>,
-    /// How much of each measure it has; nothing: without a limit.
+    /// The node's capacity for each measure; `None` is unlimited.
     pub(crate) capacity: Vec<Option<u64>>,
     pub(crate) not_ready: &'a [NotReady],
-    /// A resource failed here whose policy takes everything else away from the node too.
+    /// The group whose failure with `on_fail = "drain"` moves all groups off this node.
     pub(crate) emptied_by: Option<GroupIx>,
 }
 
 impl Problem<'_> {
-    /// The place of a node's name.
+    /// The index of the named node.
     pub(crate) fn node(&self, name: &model::NodeName) -> Option<NodeIx> {
-        // A cluster has tens of nodes, and the few callers ask once per name.
+        // A linear search suffices: a cluster has tens of nodes, and the few callers look up each name once.
         self.nodes.iter().find(|(_, node)| node.name == name).map(|(ix, _)| ix)
     }
 }

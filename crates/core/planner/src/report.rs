@@ -1,7 +1,7 @@
-//! The report of a plan: the reason for every placement, as data with a sentence for people.
+//! The report of a plan: the reason for every placement, as structured data and as a message.
 //!
-//! A sentence names the nodes and resources that it is about, says what decided, and where somebody can
-//! do something about it, what. Programs read the codes beside the sentences, which do not change.
+//! A message names the nodes and resources concerned, states the deciding factor, and gives the remedy if there is
+//! one. Programs must read the codes next to the messages: only the codes are stable.
 
 mod decision;
 mod obstacle;
@@ -20,39 +20,39 @@ use crate::view::State;
 use model::{GroupName, NodeName};
 use serde::{Deserialize, Serialize};
 
-/// Where every group is to be, and why.
+/// The placement of every group, with reasons.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// A report for each group, in the order of names.
+    /// One report per group, sorted by name.
     pub groups: Vec<GroupReport>,
-    /// When the same knowledge may lead to another plan, in milliseconds since 1970: a failure is
-    /// forgotten then, a lease ends, or an hour begins that the file names.
+    /// The next time at which the same input may produce a different plan, in Unix milliseconds: a failure record
+    /// expires, a lease expires, or a configured time window may open or close.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_ms: Option<u64>,
 }
 
-/// Where a group is to be, and why.
+/// The placement of one group, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupReport {
-    /// The group that the report is about.
+    /// The name of the group.
     pub group: GroupName,
-    /// What happens to it.
+    /// The effect of the plan on the group.
     pub outcome: Outcome,
-    /// Where it is to be. Nothing: nowhere.
+    /// The nodes on which the group is placed; empty if there is none.
     pub places: Vec<PlaceReport>,
-    /// The sentence.
+    /// The reason for the placement, as a message.
     pub reason: String,
-    /// What became of each node, where more than one was a question, or where it was asked for.
+    /// The verdict on each node. Filled in only if no node can run the group, or if the group is being explained.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub considered: Vec<Considered>,
 }
 
-/// Where a group, or a copy of one, is to be.
+/// The node on which a group, or one instance of a clone, is placed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceReport {
     /// The node.
     pub node: NodeName,
-    /// As the primary.
+    /// Whether the instance is to be a primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
 }
@@ -61,24 +61,24 @@ pub struct PlaceReport {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Nothing: it is online where it is to be.
+    /// The group is already online on its chosen node.
     Stays,
-    /// It comes online.
+    /// The group is brought online.
     Starts,
-    /// It goes to another node.
+    /// The group moves to another node.
     Moves,
-    /// Something of it is stopped and started again where it is.
+    /// The group stays in place, but needs steps such as a restart, a probe or a role change.
     Recovers,
-    /// It goes offline.
+    /// The group is taken offline.
     Stops,
-    /// It is offline, and remains so.
+    /// The group is offline and stays offline.
     Down,
-    /// The cluster does nothing with it.
+    /// The cluster takes no action on the group.
     Frozen,
 }
 
 impl Outcome {
-    /// The word that stands for it in files and messages.
+    /// The name used in files and messages.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -98,16 +98,16 @@ impl Outcome {
 pub struct Considered {
     /// The node that was considered.
     pub node: NodeName,
-    /// `chosen`, `barred`, or the criterion by which it lost.
+    /// `chosen`, `barred`, `yields`, `enough`, or the criterion on which the node lost.
     pub code: String,
-    /// The sentence.
+    /// The verdict as a message.
     pub reason: String,
 }
 
-/// Up to so many nodes are told without being asked for, of a group that has no place.
+/// Maximum number of nodes reported for an unplaced group, unless that group is being explained.
 const CONSIDERED_MAX: usize = 64;
 
-/// The report on everything.
+/// Builds the report for all groups.
 pub(crate) fn report(
     problem: &Problem<'_>,
     placement: &Placement,
@@ -121,10 +121,10 @@ pub(crate) fn report(
             node: problem.nodes[at.node].name.clone(),
             primary: at.primary,
         };
-        let is_asked = focus == Some(ix) || choice.why == PlacementReason::Nowhere;
+        let lists_nodes = focus == Some(ix) || choice.why == PlacementReason::Nowhere;
         let considered =
             choice.weighed.iter().take(if focus == Some(ix) { usize::MAX } else { CONSIDERED_MAX });
-        let considered = considered.filter(|_| is_asked).map(|(node, verdict)| Considered {
+        let considered = considered.filter(|_| lists_nodes).map(|(node, verdict)| Considered {
             node: problem.nodes[*node].name.clone(),
             code: sentences::code(verdict),
             reason: sentences::verdict(problem, placement, ix, *node, verdict),
@@ -145,30 +145,30 @@ fn outcome(problem: &Problem<'_>, ix: GroupIx, choice: &Choice, is_touched: bool
     if matches!(choice.why, PlacementReason::Frozen(_)) {
         return Outcome::Frozen;
     }
-    let was = || group.copies.iter().filter(|copy| copy.is_here()).map(|copy| copy.node);
-    let is_new = |at: &crate::placement::Chosen| !was().any(|node| node == at.node);
-    let is_left = |node: NodeIx| !choice.places.iter().any(|at| at.node == node);
-    let runs = |copy: &crate::problem::Copy<'_>| {
-        copy.states.values().any(|state| state.serves()) && is_there(problem.nodes[copy.node].standing)
+    let current_nodes = || group.copies.iter().filter(|instance| instance.is_here()).map(|instance| instance.node);
+    let is_new = |at: &crate::placement::Chosen| !current_nodes().any(|node| node == at.node);
+    let is_vacated = |node: NodeIx| !choice.places.iter().any(|at| at.node == node);
+    let runs = |instance: &crate::problem::Copy<'_>| {
+        instance.states.values().any(|state| state.serves()) && is_there(problem.nodes[instance.node].standing)
     };
     let unknown =
-        |copy: &crate::problem::Copy<'_>| copy.states.values().any(|state| *state == State::Unknown);
+        |instance: &crate::problem::Copy<'_>| instance.states.values().any(|state| *state == State::Unknown);
     let is_unknown = group.copies.iter().any(unknown);
     match (choice.places.is_empty(), is_touched) {
         (true, true) => Outcome::Stops,
         (true, false) => Outcome::Down,
         (false, false) => Outcome::Stays,
-        (false, true) if choice.places.iter().any(is_new) && was().any(is_left) => Outcome::Moves,
+        (false, true) if choice.places.iter().any(is_new) && current_nodes().any(is_vacated) => Outcome::Moves,
         (false, true) if choice.places.iter().any(is_new) && !group.copies.iter().any(runs) => {
             Outcome::Starts
         }
         (false, true) if is_unknown => Outcome::Recovers,
-        (false, true) if !group.copies.iter().any(runs) && !was().any(is_left) => Outcome::Starts,
+        (false, true) if !group.copies.iter().any(runs) && !current_nodes().any(is_vacated) => Outcome::Starts,
         (false, true) => Outcome::Recovers,
     }
 }
 
-/// When something will be different by the passing of time alone.
+/// The next time at which the plan may change without any new input, in Unix milliseconds.
 fn next(problem: &Problem<'_>, steps: &[Step]) -> Option<u64> {
     let now_ms = problem.now.unix_ms;
     let leases = steps.iter().filter_map(|step| step.not_before_ms);
@@ -182,14 +182,14 @@ fn next(problem: &Problem<'_>, steps: &[Step]) -> Option<u64> {
         matches!(group.spec.failback, model::desired::Failback::Window { .. })
             || group.spec.policy.rules.iter().any(|rule| rule.when != model::desired::When::default())
     });
-    // Local hours begin at quarter hours of UTC, wherever one is (Nepal is 5 h 45 min ahead).
+    // In every time zone, a local hour begins on a quarter hour of UTC (Nepal is UTC+05:45).
     const QUARTER_MS: u64 = 900_000;
     let next_hour = by_calendar.then(|| (now_ms / QUARTER_MS + 1) * QUARTER_MS);
     leases.chain(failures).chain(next_hour).filter(|at_ms| *at_ms > now_ms).min()
 }
 
 impl Report {
-    /// The report on a group.
+    /// The report for the named group.
     #[must_use]
     pub fn group(&self, name: &GroupName) -> Option<&GroupReport> {
         self.groups.iter().find(|report| report.group == *name)
@@ -197,7 +197,7 @@ impl Report {
 }
 
 impl Verdict {
-    /// Whether a node could be taken.
+    /// Whether the node was eligible, that is, not excluded by a hard constraint.
     pub(crate) fn is_open(self) -> bool {
         !matches!(self, Self::Barred(_))
     }

@@ -1,4 +1,4 @@
-//! The answer of `check`: every single failure, and pairs of them, with the groups that each would leave down.
+//! The result of `check`: the groups that each single failure, and each pair of failures, would leave down.
 
 use crate::View;
 use crate::foresight::{Loss, Lost, domain_failures, failures, losses, pairs};
@@ -6,30 +6,30 @@ use crate::impact::Baseline;
 use model::desired::ClusterSpec;
 use serde::Serialize;
 
-/// So many pairs are tried at most. With 32 nodes and 4,000 resources there are eight million, and these are
-/// all that have a whole node in them: some four minutes. Of 500 things that can fail, they are all.
+/// Maximum number of pairs to evaluate. 32 nodes and 4,000 resources give eight million pairs; this limit covers all
+/// that include a whole node, and takes about four minutes. With 500 single failures, it covers every pair.
 const PAIRS_MAX: usize = 150_000;
 
-/// What was tried, and what would be down.
+/// The number of scenarios evaluated, and the groups that they would leave down.
 #[derive(Debug, Default, Serialize)]
 pub struct CheckResult {
-    /// How many single failures were tried.
+    /// The number of single failures evaluated.
     pub tried: usize,
-    /// How many pairs of them there are,
+    /// The total number of pairs of failures.
     pub pairs: usize,
-    /// and how many of those were tried.
+    /// The number of pairs evaluated.
     pub pairs_tried: usize,
     /// Groups that are down without any failure.
     pub down_already: Vec<Lost>,
-    /// What would leave a group down.
+    /// The failures that would leave a group down or unreachable.
     pub losses: Vec<Loss>,
-    /// How many failure domains were tried.
+    /// The number of failure domains evaluated.
     pub domains_tried: usize,
     /// The failure domains whose loss would leave a group down.
     pub domain_losses: Vec<Loss>,
 }
 
-/// Tries every failure. `progress` is told how many of how many pairs were tried.
+/// Evaluates every failure. `progress` receives the number of pairs evaluated so far and the number to evaluate.
 pub fn check_failures(
     spec: &ClusterSpec,
     view: &View,
@@ -41,20 +41,20 @@ pub fn check_failures(
     let down_already = down.map(|(group, reason)| Lost { group, reason }).collect();
     let domains: Vec<_> = domain_failures(spec, view).into_iter().map(|domain| vec![domain]).collect();
     let all = failures(spec, view);
-    let each: Vec<_> = all.iter().map(|one| vec![one.clone()]).collect();
-    let mut found = CheckResult {
+    let scenarios: Vec<_> = all.iter().map(|failure| vec![failure.clone()]).collect();
+    let mut result = CheckResult {
         tried: all.len(),
         down_already,
-        losses: losses(spec, view, &each),
+        losses: losses(spec, view, &scenarios),
         domains_tried: domains.len(),
         domain_losses: losses(spec, view, &domains),
         ..CheckResult::default()
     };
     if with_pairs {
-        let of = (all.len() * all.len().saturating_sub(1) / 2).min(PAIRS_MAX);
-        let both = pairs(spec, view, &all, &found.losses, PAIRS_MAX, &mut |tried| progress(tried, of));
-        (found.pairs, found.pairs_tried) = (both.of, both.tried);
-        found.losses.extend(both.losses);
+        let total = (all.len() * all.len().saturating_sub(1) / 2).min(PAIRS_MAX);
+        let analysis = pairs(spec, view, &all, &result.losses, PAIRS_MAX, &mut |tried| progress(tried, total));
+        (result.pairs, result.pairs_tried) = (analysis.of, analysis.tried);
+        result.losses.extend(analysis.losses);
     }
-    found
+    result
 }

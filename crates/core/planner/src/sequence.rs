@@ -1,49 +1,49 @@
-//! Sorts groups so that some come after others, as far as that can be kept.
+//! A topological sort of groups that tolerates cycles.
 
 use crate::ids::{GroupIx, IndexVec};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// One group comes after another.
+/// An ordering edge: `then` comes after `first`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Link {
     pub(crate) first: GroupIx,
     pub(crate) then: GroupIx,
-    /// It must, rather than should.
+    /// Whether the edge is mandatory rather than a preference.
     pub(crate) must: bool,
 }
 
-/// All groups in a row: always the next of those that wait for nobody, by rank and name; where everybody
-/// waits, somebody who only should; and in a circle of those who must, the first.
+/// Sorts all groups. The next group is always one without unsorted predecessors, chosen by rank and then by name. If
+/// there is none, a preference is violated. A cycle of mandatory edges is broken at its first group.
 pub(crate) fn sequence<K: Ord>(
     count: usize,
-    mut links: Vec<Link>,
+    mut edges: Vec<Link>,
     rank: impl Fn(GroupIx) -> K,
 ) -> Vec<GroupIx> {
-    links.retain(|link| link.first != link.then);
-    links.sort_unstable();
-    links.dedup();
-    // Whom each waits for: so many whom it must, and so many whom it should.
+    edges.retain(|edge| edge.first != edge.then);
+    edges.sort_unstable();
+    edges.dedup();
+    // For each group: the numbers of unsorted mandatory and preferred predecessors.
     let mut waits = IndexVec::<GroupIx, [u32; 2]>::filled(count, [0; 2]);
-    for link in &links {
-        waits[link.then][usize::from(!link.must)] += 1;
+    for edge in &edges {
+        waits[edge.then][usize::from(!edge.must)] += 1;
     }
     let key = |waits: [u32; 2], ix: GroupIx| Reverse((waits.map(|count| count > 0), rank(ix), ix));
-    let mut open: BinaryHeap<_> = waits.iter().map(|(ix, waits)| key(*waits, ix)).collect();
+    let mut queue: BinaryHeap<_> = waits.iter().map(|(ix, waits)| key(*waits, ix)).collect();
     let mut is_done = IndexVec::<GroupIx, bool>::filled(count, false);
     let mut order = Vec::with_capacity(count);
-    while let Some(Reverse((.., ix))) = open.pop() {
-        // Whoever came to wait for fewer is here once more, further back.
+    while let Some(Reverse((.., ix))) = queue.pop() {
+        // A group is pushed again when one of its counts reaches zero, so the heap may hold stale entries.
         if std::mem::replace(&mut is_done[ix], true) {
             continue;
         }
         order.push(ix);
-        let begin = links.partition_point(|link| link.first < ix);
-        for link in links[begin..].iter().take_while(|link| link.first == ix) {
-            let left = &mut waits[link.then][usize::from(!link.must)];
-            *left -= 1;
-            if *left == 0 && !is_done[link.then] {
-                open.push(key(waits[link.then], link.then));
+        let begin = edges.partition_point(|edge| edge.first < ix);
+        for edge in edges[begin..].iter().take_while(|edge| edge.first == ix) {
+            let remaining = &mut waits[edge.then][usize::from(!edge.must)];
+            *remaining -= 1;
+            if *remaining == 0 && !is_done[edge.then] {
+                queue.push(key(waits[edge.then], edge.then));
             }
         }
     }
@@ -54,13 +54,13 @@ pub(crate) fn sequence<K: Ord>(
 mod tests {
     use super::*;
 
-    fn ordered(count: usize, links: &[(usize, usize, bool)]) -> Vec<usize> {
-        let link = |(then, first, must): &(usize, usize, bool)| Link {
+    fn ordered(count: usize, edges: &[(usize, usize, bool)]) -> Vec<usize> {
+        let edge = |(then, first, must): &(usize, usize, bool)| Link {
             first: GroupIx(*first),
             then: GroupIx(*then),
             must: *must,
         };
-        sequence(count, links.iter().map(link).collect(), |_| ()).into_iter().map(|ix| ix.0).collect()
+        sequence(count, edges.iter().map(edge).collect(), |_| ()).into_iter().map(|ix| ix.0).collect()
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! The view: the state of the cluster at one moment. It is the planner's other input, beside the declarative
-//! file.
+//! The view: the observed state of the cluster at one moment. It is the planner's second input, besides the cluster
+//! configuration.
 //!
-//! It says what is, not what should be. It is made by whoever knows (the daemon from the database, its
-//! membership and its monitors; a case file; the output of `status --json`) and can be written down, so
-//! that a plan can be made again from the same knowledge, years later if need be.
+//! The daemon builds it from the cluster database, the membership and the resource monitors. It can also come from a
+//! test case or from the output of `status --json`. A view is serializable, so that a plan can be reproduced from the
+//! same input, even years later.
 
 use crate::FailoverConditions;
 use model::desired::{Date, Day, GroupSpec, OnFail, ResourceSpec};
@@ -12,24 +12,23 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// Everything that is known.
+/// The observed state of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
-    /// The moment that the view is of.
+    /// The time of the observation.
     pub now: Now,
-    /// The members, in the order of joining. Where nothing else speaks for one of several nodes, the
-    /// first is taken.
+    /// The members, in join order. That order is the final criterion between otherwise equal nodes.
     pub nodes: Vec<NodeView>,
-    /// Groups of which anything is known. Of others nothing runs, and they should.
+    /// The state of each group. A configured group that is missing here runs nowhere and should be started.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupName, GroupView>,
-    /// The cluster still runs as its oldest members do: defaults that a later protocol changed are not in force.
+    /// The cluster still runs the protocol of its oldest members, so defaults changed by a later protocol do not apply.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub old_defaults: bool,
-    /// The networks of the witness, if there is one: with it, one of two nodes is a majority.
+    /// The witness's address on each network, if there is a witness. With its vote, one of two nodes is a majority.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub witness: BTreeMap<String, IpAddr>,
-    /// The node with the only vote, if there are other nodes: they go on for as long as they hear it.
+    /// The only voter, if the cluster has other nodes. They keep quorum for as long as they can reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_voter: Option<NodeName>,
     /// The conditions that a failover would meet. Only hypotheses read them.
@@ -37,10 +36,10 @@ pub struct View {
     pub conditions: FailoverConditions,
 }
 
-/// A moment, with what the calendar says of it in the cluster's local time.
+/// A point in time, with its date, weekday and hour in the cluster's local time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
-    /// Milliseconds since 1970, in UTC.
+    /// Milliseconds since the Unix epoch.
     pub unix_ms: u64,
     /// The local date.
     pub date: Date,
@@ -56,61 +55,61 @@ impl Default for Now {
     }
 }
 
-/// A member.
+/// The observed state of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeView {
     /// Name of the node.
     pub name: NodeName,
-    /// The node's standing in the cluster.
+    /// The node's availability.
     pub standing: Standing,
-    /// What it could not run.
+    /// The resource types and resources for which the node is not ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_ready: Vec<NotReady>,
-    /// Attributes that were found out, which go before those of the file.
+    /// Discovered attributes. They override those in the cluster configuration.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// Its address on each network, by the network's name: nodes hear each other over those that they
-    /// share. Empty: nothing is known of networks.
+    /// The node's address on each network, by network name. Nodes communicate over the networks that they share. Empty
+    /// if no network information is available.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: BTreeMap<String, IpAddr>,
 }
 
 impl NodeView {
-    /// A member that stands so, and of which nothing else is known.
+    /// Creates a member with the given availability and no other information.
     #[must_use]
     pub fn new(name: NodeName, standing: Standing) -> Self {
         Self { name, standing, not_ready: Vec::new(), attributes: BTreeMap::new(), networks: BTreeMap::new() }
     }
 }
 
-/// The standing of a node, as far as placing groups there goes.
+/// The availability of a node for placing groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Standing {
-    /// There, and to be used.
+    /// Available without restriction.
     Up,
-    /// There; it keeps what it has, and gets nothing more.
+    /// Available; keeps its groups but accepts no new ones.
     Paused,
-    /// There; what it has moves away.
+    /// Available; its groups are being moved away.
     Draining,
-    /// There; it runs nothing.
+    /// Available, but in maintenance mode; runs no groups.
     Maintenance,
     /// Not a full member yet.
     Joining,
-    /// There, without the majority: it has to stop what it runs.
+    /// Running but without quorum, so it must stop its groups.
     Isolated,
-    /// Not there.
+    /// Stopped or unreachable.
     Down,
 }
 
 impl Standing {
-    /// Whether the node is a full member with quorum, so that it can run groups and follow orders.
+    /// Whether the node is a full member with quorum, so that it can run groups and execute steps.
     #[must_use]
     pub fn is_available(self) -> bool {
         crate::placement::is_there(self)
     }
 
-    /// The word that stands for it in files and messages.
+    /// The name used in files and messages.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -125,24 +124,24 @@ impl Standing {
     }
 }
 
-/// Something that a node could not run if it had to.
+/// A readiness problem: a resource type or resource for which a node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotReady {
-    /// Everything of this type,
+    /// The resource type. Without `resource`, the problem applies to all resources of this type.
     #[serde(rename = "type")]
     pub kind: TypeName,
-    /// or only this resource, as `GROUP/RESOURCE`.
+    /// Restricts the problem to one resource, as `GROUP/RESOURCE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resource: Option<String>,
-    /// The reason for it.
+    /// A description of the problem.
     pub reason: String,
-    /// How bad it is.
+    /// The severity of the problem.
     #[serde(default, skip_serializing_if = "Degree::is_unable")]
     pub degree: Degree,
 }
 
 impl NotReady {
-    /// Whether it applies to this resource of a group.
+    /// Whether the problem applies to this resource of a group.
     pub(crate) fn concerns(&self, group: &GroupName, resource: &ResourceSpec) -> bool {
         match &self.resource {
             None => self.kind == resource.kind,
@@ -151,15 +150,15 @@ impl NotReady {
     }
 }
 
-/// The degree to which a node is not ready.
+/// The severity of a readiness problem, in ascending order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Degree {
-    /// It can run there. Other nodes go before.
+    /// The resource can run on the node, but other nodes are preferred.
     Lowered,
-    /// What it stands on is not what was validated. It is not started there while any other node is ready.
+    /// The resource's components differ from the baseline. It is not started on the node while another node is ready.
     NotReady,
-    /// It cannot run there.
+    /// The resource cannot run on the node.
     #[default]
     Unable,
 }
@@ -174,29 +173,29 @@ impl Degree {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupView {
-    /// The administrator wants it offline.
+    /// An administrator set the group offline.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wanted_offline: bool,
-    /// The administrator wants it left alone.
+    /// The group is in maintenance mode.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub maintenance: bool,
-    /// The administrator asked for it to be moved there. Whoever executes plans forgets it when the group
-    /// is anywhere else; as long as it is there, no better place draws it away.
+    /// The target of an administrator's move request. The executor drops the request once the group is on another
+    /// node. While the group is on the target, it does not fail back to a better node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asked: Option<NodeName>,
-    /// Where anything of it is.
+    /// The group's instances, one per node on which it is present.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<CopyView>,
-    /// What failed, until it is cleared.
+    /// Recorded failures that have not been cleared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<Failure>,
-    /// When it was moved for failures, in milliseconds since 1970.
+    /// The times of failovers caused by resource failures, in Unix milliseconds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<u64>,
-    /// Nodes from which nobody takes it over by himself if they are lost with it, and why. Only hypotheses ask for it.
+    /// Nodes whose loss would not lead to an automatic takeover, each with the reason. Only hypotheses read this.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub kept_if_lost: BTreeMap<NodeName, String>,
-    /// The node whose own disk has its data: it runs on no other, unless an administrator asks for that.
+    /// The node whose local disk holds the group's data. The group runs elsewhere only on an administrator's request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_on: Option<NodeName>,
     /// For each node: the resources that were added while the group ran there, and have not run yet.
@@ -204,40 +203,40 @@ pub struct GroupView {
     pub added: BTreeMap<NodeName, BTreeSet<ResourceName>>,
 }
 
-/// A group on a node: the only one, or one of a clone's.
+/// The state of a group on one node: its only instance, or one instance of a clone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyView {
-    /// The node that has the copy.
+    /// The node of the instance.
     pub node: NodeName,
-    /// The database says that it is this node's.
+    /// The cluster database records the node as an owner of the group.
     pub owned: bool,
-    /// When another may have it, if this node is not there.
+    /// When another node may take over, if this node is unavailable.
     #[serde(default)]
     pub takeover: Takeover,
-    /// It is primary.
+    /// The instance is a primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
-    /// It was chosen for the primary, and may just be becoming one: what the others say meanwhile of
-    /// themselves is no reason to choose again.
+    /// The instance was chosen as a primary and its promotion may be in progress. Promotion scores that other
+    /// instances report meanwhile do not change that choice.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub chosen: bool,
-    /// How well it would do as the primary, as it rates itself. Nothing: not at all.
+    /// The promotion score that the instance reports. `None` if it cannot be promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotion: Option<i32>,
-    /// Its resources, as far as they are known. Others are offline.
+    /// The state of each resource. Resources that are not listed are offline.
     pub resources: BTreeMap<ResourceName, State>,
 }
 
-/// When another node may have what a lost node had.
+/// The earliest time at which another node may take over from a lost node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Takeover {
-    /// At once: it released it, or was fenced.
+    /// Immediately: the node has released the group or was fenced.
     #[default]
     Now,
-    /// At this moment, in milliseconds since 1970: its lease has ended then.
+    /// At this time, in Unix milliseconds, when the node's lease has expired.
     At(u64),
-    /// Not before somebody confirms that it is down; why.
+    /// Not until the node is confirmed to be down. Contains the reason.
     Never(String),
 }
 
@@ -245,21 +244,21 @@ pub enum Takeover {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// It does not run.
+    /// Not running.
     Offline,
-    /// It is being started.
+    /// A start is in progress.
     Starting,
-    /// It runs.
+    /// Running.
     Online,
-    /// It runs as an older file had it: its parameters have changed.
+    /// Running with outdated parameters: its configuration has changed.
     Changed,
-    /// It is being stopped.
+    /// A stop is in progress.
     Stopping,
-    /// It failed, and may run in part.
+    /// Failed; parts of it may still be running.
     Failed,
-    /// It could not be stopped. Nobody may start it elsewhere.
+    /// The stop failed. The resource must not be started on another node.
     StopFailed,
-    /// Nobody knows.
+    /// The state is unknown and must be probed.
     Unknown,
 }
 
@@ -277,7 +276,7 @@ impl CopyView {
         (self.owned || !self.resources.is_empty()) && group.resources.iter().all(is_fine)
     }
 
-    /// Whether it is primary, or may just be becoming it.
+    /// Whether the instance is a primary, or its promotion may be in progress.
     #[must_use]
     pub fn may_be_primary(&self) -> bool {
         self.primary || self.chosen
@@ -285,29 +284,29 @@ impl CopyView {
 }
 
 impl State {
-    /// Whether anything of it may be there, so that it has to be stopped before it is elsewhere.
+    /// Whether any part of the resource may be running, so that it must be stopped before it starts elsewhere.
     #[must_use]
     pub fn may_run(self) -> bool {
         self != Self::Offline
     }
 
-    /// Whether others that need it can go on.
+    /// Whether the resource provides its service, so that its dependents can run.
     #[must_use]
     pub fn serves(self) -> bool {
         matches!(self, Self::Online | Self::Changed)
     }
 }
 
-/// Something that failed.
+/// A recorded resource failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// The resource that failed.
     pub resource: ResourceName,
     /// The node on which it failed.
     pub node: NodeName,
-    /// When, in milliseconds since 1970.
+    /// The time of the failure, in Unix milliseconds.
     pub at_ms: u64,
-    /// It could not be started, rather than having run.
+    /// The resource failed to start, as opposed to failing while it was running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_start: bool,
 }

@@ -1,14 +1,13 @@
-//! Small clusters, held against every arrangement that there is.
+//! Compares the plans for small clusters with an exhaustive search.
 //!
-//! Nothing runs yet, so everybody is free. Each of the at most five to the sixth arrangements that breaks
-//! no rule is looked at, by code that shares nothing with the planner:
+//! Nothing is running yet, so every group can be placed freely. Code that shares nothing with the planner enumerates
+//! the valid arrangements (at most 5^6) and verifies two properties:
 //!
-//! * Nobody has a place in another arrangement who has none in the plan, unless somebody who chooses
-//!   before it has none there.
-//! * Nobody would be better off on another node where it could be as well, by the criteria in their order,
-//!   unless the report says that it yields.
+//! * A group that the plan leaves without a node has one in another arrangement only at the expense of a group that is
+//!   placed before it.
+//! * No group has an eligible node that ranks higher by the criteria, unless the report marks a node as `yields`.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use crate::seed_range::seeds;
 use crate::support::plan_text;
@@ -16,21 +15,21 @@ use crate::support::random::{self, Dice, Kind};
 use model::desired::{ClusterSpec, Effect, GroupSpec, Place, WhenNoneReady};
 use planner::{Degree, NodeView, NotReady, Plan, Standing, View};
 
-/// So many clusters: some seconds.
+/// The number of random clusters; they take a few seconds.
 const SEEDS: u64 = 5_000;
 
-/// Where each group is: a node's place in the view, or nowhere.
+/// For each group: the index of its node in the view, or `None` if it is unplaced.
 type Arrangement = Vec<Option<usize>>;
 
 #[test]
 fn nobody_is_left_out_who_could_have_a_place_in_all_seeds() {
-    let mut left_out = 0;
+    let mut unplaced = 0;
     for seed in seeds(SEEDS) {
         let (spec, view) = cluster(seed);
         let plan = planner::plan(&spec, &view);
         let order = order(&spec);
         let planned = planned(&spec, &view, &plan);
-        left_out += usize::from(planned.iter().any(Option::is_none));
+        unplaced += usize::from(planned.iter().any(Option::is_none));
         let placed = |arrangement: &Arrangement| -> Vec<bool> {
             order.iter().map(|group| arrangement[*group].is_some()).collect()
         };
@@ -38,7 +37,7 @@ fn nobody_is_left_out_who_could_have_a_place_in_all_seeds() {
         assert_eq!(Some(placed(&planned)), best, "seed {seed}:\n{}\n{spec:#?}\n{view:#?}", plan_text(&plan));
     }
     let clusters = seeds(SEEDS).count();
-    assert!(left_out > clusters / 20, "only {left_out} clusters were too small");
+    assert!(unplaced > clusters / 20, "only {unplaced} clusters were too small");
 }
 
 #[test]
@@ -60,11 +59,11 @@ fn nobody_would_be_better_off_elsewhere_in_all_seeds() {
                 moved[group] = Some(other);
                 if other != *at && is_allowed(&spec, &view, &moved) {
                     compared += 1;
-                    let worth = |node: usize| {
+                    let rank = |node: usize| {
                         let unready = unready(&spec.groups[group], &view.nodes[node]);
                         (-unready, score(&spec, &view, group, node))
                     };
-                    let (here, there) = (worth(*at), worth(other));
+                    let (here, there) = (rank(*at), rank(other));
                     assert!(
                         here >= there,
                         "seed {seed}: {name}: {here:?} < {there:?}\n{}\n{spec:#?}",
@@ -74,18 +73,18 @@ fn nobody_would_be_better_off_elsewhere_in_all_seeds() {
             }
         }
     }
-    assert!(compared > seeds(SEEDS).count(), "only {compared} places were compared");
+    assert!(compared > seeds(SEEDS).count(), "only {compared} placements were compared");
 }
 
 fn cluster(seed: u64) -> (ClusterSpec, View) {
     let kind = Kind { nodes_max: 4, groups_max: 6, runs: false, relations: false };
-    let mut dice = Dice::new(seed);
-    let spec = random::spec(&mut dice, kind);
-    let view = random::view(&mut dice, &spec, kind);
+    let mut rng = Dice::new(seed);
+    let spec = random::spec(&mut rng, kind);
+    let view = random::view(&mut rng, &spec, kind);
     (spec, view)
 }
 
-/// Who chooses when: the more important first, then by name.
+/// The placement order: by descending priority, then by name.
 fn order(spec: &ClusterSpec) -> Vec<usize> {
     let mut order: Vec<usize> = (0..spec.groups.len()).collect();
     order.sort_by_key(|ix| (-spec.groups[*ix].policy.priority, spec.groups[*ix].name.clone()));
@@ -100,7 +99,7 @@ fn planned(spec: &ClusterSpec, view: &View, plan: &Plan) -> Arrangement {
     spec.groups.iter().map(place).collect()
 }
 
-/// Every arrangement that breaks no rule.
+/// Every arrangement that satisfies all hard constraints.
 fn every<'a>(spec: &'a ClusterSpec, view: &'a View) -> impl Iterator<Item = Arrangement> + 'a {
     let choices = view.nodes.len() + 1;
     let count = choices.pow(spec.groups.len() as u32);
@@ -150,16 +149,16 @@ fn is_allowed(spec: &ClusterSpec, view: &View, arrangement: &Arrangement) -> boo
     })
 }
 
-/// How far from ready a node is for a group: 0, not at all; 1, others go before; 2, it is not what was validated;
-/// 3, it cannot run there.
+/// The readiness penalty of a node for a group: 0 if it is ready, 1 if other nodes are preferred, 2 if it differs from
+/// the baseline, 3 if it cannot run the group.
 fn unready(group: &GroupSpec, node: &NodeView) -> i64 {
-    let started = group.resources.iter().filter(|one| !one.policy.unmanaged);
-    let of = |not: &NotReady| match not.degree {
+    let started = group.resources.iter().filter(|resource| !resource.policy.unmanaged);
+    let of = |problem: &NotReady| match problem.degree {
         Degree::Lowered => 1,
         Degree::NotReady => 2,
         Degree::Unable => 3,
     };
-    let reasons = started.flat_map(|one| node.not_ready.iter().filter(|not| not.kind == one.kind));
+    let reasons = started.flat_map(|resource| node.not_ready.iter().filter(|problem| problem.kind == resource.kind));
     reasons.map(of).max().unwrap_or(0)
 }
 
@@ -170,10 +169,10 @@ fn none_ready(view: &View, group: &GroupSpec) -> bool {
     })
 }
 
-/// What a node is worth to a group, as docs/policies.md says.
+/// The score of a node for a group, as documented in docs/policies.md.
 fn score(spec: &ClusterSpec, view: &View, group: usize, node: usize) -> i64 {
     let (group, name) = (&spec.groups[group], &view.nodes[node].name);
-    let preferred = group.preferred_owners.iter().rev().position(|one| one == name);
+    let preferred = group.preferred_owners.iter().rev().position(|owner| owner == name);
     let rules = group.policy.rules.iter().map(|rule| match rule.then {
         Effect::Score(score) => i64::from(score),
         _ => 0,

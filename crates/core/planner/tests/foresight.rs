@@ -1,6 +1,6 @@
-//! What would be down if something failed.
+//! Tests of hypotheses and failure analysis.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use planner::foresight::{Loss, failures, losses, pairs};
 use planner::hypothesis::{Hypothesis, UnknownSubject};
@@ -29,17 +29,17 @@ nodes n1 n2 n3
 #[test]
 fn with_nodes_to_spare_no_single_failure_takes_a_group_down() {
     let case = crate::support::case(&format!("{SHOP}web on n1\ndata on n2\n"));
-    let each: Vec<_> = failures(&case.spec, &case.view).into_iter().map(|one| vec![one]).collect();
-    assert_eq!(each.len(), 3 + 3 + 2 * 3, "nodes, resources, and types on nodes");
-    assert_eq!(losses(&case.spec, &case.view, &each), Vec::new());
+    let scenarios: Vec<_> = failures(&case.spec, &case.view).into_iter().map(|failure| vec![failure]).collect();
+    assert_eq!(scenarios.len(), 3 + 3 + 2 * 3, "nodes, resources, and types on nodes");
+    assert_eq!(losses(&case.spec, &case.view, &scenarios), Vec::new());
 }
 
 #[test]
 fn what_is_broken_on_the_only_other_node_makes_a_node_s_loss_a_group_s() {
     let view = "node n1 not ready: process the library is too old\nweb on n1\ndata on n2\n";
     let case = crate::support::case(&format!("{SHOP}{view}"));
-    let each: Vec<_> = failures(&case.spec, &case.view).into_iter().map(|one| vec![one]).collect();
-    let found = losses(&case.spec, &case.view, &each);
+    let scenarios: Vec<_> = failures(&case.spec, &case.view).into_iter().map(|failure| vec![failure]).collect();
+    let found = losses(&case.spec, &case.view, &scenarios);
     let of = |failure: &str| {
         let loss = found.iter().find(|loss| loss.failures == [failure]);
         loss.map(|loss| loss.down.iter().map(|lost| lost.group.as_str()).collect::<Vec<_>>())
@@ -109,7 +109,7 @@ fn a_hypothesis_about_nothing_says_what_there_is() {
     assert!(both.contains("`web/ip`") && both.contains("`data/ip`"), "{both}");
 }
 
-/// Three nodes on one network, and two of them on another; web's address is in the former.
+/// Three nodes on network 1, two of which are also on network 2. The virtual IP of `web` is on network 1.
 const NETWORKS: &str = "
 [[group]]
 name = \"web\"
@@ -150,9 +150,9 @@ fn who_is_on_no_other_network_is_cut_off_and_addresses_in_the_lost_one_are_out_o
     assert_eq!(names(&loss.down), ["data"], "{loss:?}");
     assert_eq!(names(&loss.unreachable), ["web"]);
     let leaves = loss.leaves.unwrap();
-    assert_eq!(leaves, "n3 is cut off from the majority, which goes on over network `2`");
-    assert_eq!(loss_of(NETWORKS, "network:2=down"), None, "all hear each other over the other");
-    assert_eq!(loss_of(NETWORKS, "network:10.0.0.2=down").unwrap().down, loss.down, "by an address on it");
+    assert_eq!(leaves, "n3 is cut off from the majority, which continues over network `2`");
+    assert_eq!(loss_of(NETWORKS, "network:2=down"), None, "all nodes remain connected over network 1");
+    assert_eq!(loss_of(NETWORKS, "network:10.0.0.2=down").unwrap().down, loss.down, "selected by address");
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn the_loss_of_one_of_two_networks_moves_nothing() {
     let loss = loss_of(&format!("{NETWORKS}node n3 network 2 10.99.0.3\n"), "network:1=down").unwrap();
     assert_eq!(loss.down, []);
     assert_eq!(names(&loss.unreachable), ["web"]);
-    assert_eq!(loss.leaves.unwrap(), "the nodes still hear each other over network `2`");
+    assert_eq!(loss.leaves.unwrap(), "the nodes can still reach each other over network `2`");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn the_loss_of_the_only_network_stops_everything() {
     let text = NETWORKS.replace("node n1 network 2 10.99.0.1\nnode n2 network 2 10.99.0.2\n", "");
     let loss = loss_of(&text, "network:1=down").unwrap();
     assert_eq!(names(&loss.down), ["data", "web"]);
-    assert!(loss.leaves.unwrap().starts_with("no node hears a majority of the others any more"));
+    assert!(loss.leaves.unwrap().starts_with("no node can reach a majority"));
     assert!(loss.down[1].reason.contains("n1 is cut off from the majority"), "{:?}", loss.down);
     let case = crate::support::case(&text);
     assert!(failures(&case.spec, &case.view).contains(&"network:1=down".parse().unwrap()));
@@ -177,7 +177,7 @@ fn the_loss_of_the_only_network_stops_everything() {
         "network:1=down".parse::<Hypothesis>().unwrap().apply(&case.spec, &mut view).unwrap();
         planner::plan(&case.spec, &view)
     };
-    assert_eq!(plan.steps, [], "nobody is there to be told anything: each node stops by itself");
+    assert_eq!(plan.steps, [], "no node is available to execute steps; each stops its own groups");
 }
 
 #[test]
@@ -191,14 +191,14 @@ fn one_of_two_nodes_goes_on_only_beside_a_witness() {
     };
     let alone = lost(&case, "node:n1=down").unwrap();
     assert!(alone[0].contains("n2 is cut off from the majority"), "{alone:?}");
-    assert!(lost(&case, "node:n2=down").is_some(), "nor does its owner");
+    assert!(lost(&case, "node:n2=down").is_some(), "the owner loses quorum too");
     case.view.witness = std::collections::BTreeMap::from([("1".to_owned(), "10.0.0.9".parse().unwrap())]);
     assert_eq!(lost(&case, "node:n1=down"), None);
     assert_eq!(lost(&case, "node:n2=down"), None);
-    // Whoever votes alone needs nobody.
+    // A sole voter needs no other node.
     case.view.witness.clear();
     case.view.nodes[1].standing = planner::Standing::Down;
-    assert_eq!(lost(&case, "network:1=down"), Some(Vec::new()), "only the address is out of reach");
+    assert_eq!(lost(&case, "network:1=down"), Some(Vec::new()), "only the address is unreachable");
 }
 
 #[test]
@@ -208,18 +208,18 @@ fn a_network_that_nobody_is_on_is_told_with_those_that_there_are() {
         text.parse::<Hypothesis>().unwrap().apply(&case.spec, &mut view.clone())
     };
     let error = apply("network:3=down", &case.view).unwrap_err().to_string();
-    assert!(error.contains("there are: 1, 2"), "{error}");
+    assert!(error.contains("known networks: 1, 2"), "{error}");
     let nothing = crate::support::case(&format!("{SHOP}web on n1\n")).view;
     let error = apply("network:1=down", &nothing).unwrap_err().to_string();
-    assert!(error.contains("nothing is known of the nodes' networks"), "{error}");
+    assert!(error.contains("no information about the nodes' networks"), "{error}");
 }
 
 #[test]
 fn pairs_are_bounded_and_tell_what_neither_does_alone() {
     let case = crate::support::case(&format!("{SHOP}web on n1\ndata on n2\n"));
     let all = failures(&case.spec, &case.view);
-    let each: Vec<_> = all.iter().map(|one| vec![one.clone()]).collect();
-    let alone = losses(&case.spec, &case.view, &each);
+    let scenarios: Vec<_> = all.iter().map(|failure| vec![failure.clone()]).collect();
+    let alone = losses(&case.spec, &case.view, &scenarios);
     let try_some = |most| pairs(&case.spec, &case.view, &all, &alone, most, &mut |_| {});
     let few = try_some(3);
     assert_eq!((few.tried, few.of), (3, 66), "the three pairs of nodes come first");

@@ -1,18 +1,18 @@
-//! What was known when a plan was made is stored (the record of plans) and sent (between nodes, to the
-//! command line): one written by this version must be read by the next.
+//! Views are stored in plan records, and are sent between nodes and to the command line. A view written by this
+//! version must be readable by the next.
 //!
-//! `UPDATE_GOLDEN=1` writes the file anew. Fields may be added, with a default; a field that is renamed or
-//! removed, or means something else, leaves records behind that nobody can replay.
+//! `UPDATE_GOLDEN=1` rewrites the file. Fields may be added if they have a default. Renaming or removing a field, or
+//! changing its meaning, makes existing records impossible to replay.
 
 #![allow(clippy::disallowed_methods, reason = "this test reads its file")]
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use planner::{
     CopyView, Degree, Failure, GroupView, NodeView, NotReady, Now, Standing, State, Takeover, View,
 };
 use std::collections::BTreeMap;
 
-/// A view with everything in it that a view can have.
+/// A view that uses the optional fields and every enum variant.
 fn sample() -> View {
     let node = |name: &str, standing| NodeView::new(name.parse().unwrap(), standing);
     let mut n1 = node("n1", Standing::Up);
@@ -37,7 +37,7 @@ fn sample() -> View {
         Standing::Down,
     ];
     let others =
-        standings.into_iter().enumerate().map(|(place, standing)| node(&format!("n{}", place + 2), standing));
+        standings.into_iter().enumerate().map(|(index, standing)| node(&format!("n{}", index + 2), standing));
     let states = [
         State::Offline,
         State::Starting,
@@ -51,9 +51,9 @@ fn sample() -> View {
     let resources: BTreeMap<_, _> = states
         .into_iter()
         .enumerate()
-        .map(|(place, state)| (format!("r{place}").parse().unwrap(), state))
+        .map(|(index, state)| (format!("r{index}").parse().unwrap(), state))
         .collect();
-    let copy = |name: &str, takeover| CopyView {
+    let instance = |name: &str, takeover| CopyView {
         node: name.parse().unwrap(),
         owned: true,
         takeover,
@@ -67,9 +67,9 @@ fn sample() -> View {
         maintenance: true,
         asked: Some("n2".parse().unwrap()),
         copies: vec![
-            copy("n1", Takeover::Now),
-            copy("n2", Takeover::At(1_795_348_801_400)),
-            copy("n3", Takeover::Never("no watchdog".to_owned())),
+            instance("n1", Takeover::Now),
+            instance("n2", Takeover::At(1_795_348_801_400)),
+            instance("n3", Takeover::Never("no watchdog".to_owned())),
         ],
         failures: vec![Failure {
             resource: "r1".parse().unwrap(),
@@ -103,5 +103,5 @@ fn a_view_is_read_by_the_next_version() {
     }
     let committed = std::fs::read_to_string(path).unwrap_or_default();
     assert_eq!(serde_json::from_str::<View>(&committed).unwrap(), sample(), "an old record cannot be read");
-    assert!(committed == written, "what is stored has changed: if it is only added to, UPDATE_GOLDEN=1");
+    assert!(committed == written, "the stored format changed; if fields were only added, set UPDATE_GOLDEN=1");
 }

@@ -1,6 +1,6 @@
-//! All integration tests of `planner`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `planner`, in one binary, because each additional binary adds link and load time.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 #[path = "../../../testing/sim/src/tests/seed_range.rs"]
 mod seed_range;

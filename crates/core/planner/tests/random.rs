@@ -1,7 +1,7 @@
-//! Thousands of random clusters: no plan that the checker objects to, and none that changes anything when
-//! it is made again after it was carried out.
+//! Property tests on thousands of random clusters: the checker accepts every plan, and planning again after its
+//! execution produces no steps.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use crate::seed_range::seeds;
 use crate::support::plan_text;
@@ -10,14 +10,14 @@ use model::desired::ClusterSpec;
 use planner::check::{carry_out, check};
 use planner::{Action, View};
 
-/// The clusters of every test run; those of other seeds by `cargo xtask test --long`.
+/// The number of clusters in a normal test run. `cargo xtask test --long` uses further seeds.
 const SEEDS: u64 = 15_000;
 
 fn cluster(seed: u64, kind: Kind) -> (Dice, ClusterSpec, View) {
-    let mut dice = Dice::new(seed);
-    let spec = random::spec(&mut dice, kind);
-    let view = random::view(&mut dice, &spec, kind);
-    (dice, spec, view)
+    let mut rng = Dice::new(seed);
+    let spec = random::spec(&mut rng, kind);
+    let view = random::view(&mut rng, &spec, kind);
+    (rng, spec, view)
 }
 
 #[test]
@@ -26,11 +26,11 @@ fn the_checker_objects_to_no_plan_in_all_seeds() {
     for seed in seeds(SEEDS) {
         let (_, spec, view) = cluster(seed, kind);
         let plan = planner::plan(&spec, &view);
-        let faults = check(&spec, &view, &plan);
+        let violations = check(&spec, &view, &plan);
         assert!(
-            faults.is_empty(),
+            violations.is_empty(),
             "seed {seed}: {}\n{}\n{spec:#?}\n{view:#?}",
-            faults.join("\n"),
+            violations.join("\n"),
             plan_text(&plan)
         );
     }
@@ -42,14 +42,14 @@ fn planning_again_after_a_plan_changes_nothing_in_all_seeds() {
     for seed in seeds(SEEDS) {
         let (_, spec, view) = cluster(seed, kind);
         let plan = planner::plan(&spec, &view);
-        let mut then = carry_out(&spec, &view, &plan);
-        let mut again = planner::plan(&spec, &then);
-        // A copy that was started can be promoted, and what needs a primary can start after that.
+        let mut executed = carry_out(&spec, &view, &plan);
+        let mut again = planner::plan(&spec, &executed);
+        // A started instance is promoted by the next plan, and the primary's dependents can start only after that.
         let primaries =
-            spec.groups.iter().filter(|one| one.policy.clones.is_some_and(|clones| clones.primaries > 0));
+            spec.groups.iter().filter(|group| group.policy.clones.is_some_and(|clones| clones.primaries > 0));
         for _ in 0..2 * primaries.count() {
-            then = carry_out(&spec, &then, &again);
-            again = planner::plan(&spec, &then);
+            executed = carry_out(&spec, &executed, &again);
+            again = planner::plan(&spec, &executed);
         }
         assert!(
             again.steps.is_empty(),
@@ -64,10 +64,10 @@ fn planning_again_after_a_plan_changes_nothing_in_all_seeds() {
 fn the_order_of_the_file_means_nothing() {
     let kind = Kind { nodes_max: 5, groups_max: 8, runs: true, relations: true };
     for seed in 0..SEEDS / 4 {
-        let (mut dice, spec, view) = cluster(seed, kind);
+        let (mut rng, spec, view) = cluster(seed, kind);
         let mut other = spec.clone();
         for place in (1..other.groups.len()).rev() {
-            let with = dice.below(place + 1);
+            let with = rng.below(place + 1);
             other.groups.swap(place, with);
         }
         other.nodes.reverse();
@@ -81,7 +81,7 @@ fn the_names_of_nodes_mean_nothing() {
     let kind = Kind { nodes_max: 5, groups_max: 8, runs: true, relations: true };
     for seed in 0..SEEDS / 4 {
         let (_, spec, view) = cluster(seed, kind);
-        // Names of the same length, in another order of the alphabet; the order of joining stays.
+        // The new names have the same length but sort differently. The join order is unchanged.
         let rename = |text: String| {
             text.replace("\"n1\"", "\"z1\"").replace("\"n2\"", "\"m2\"").replace("\"n3\"", "\"a3\"")
         };
@@ -101,62 +101,61 @@ fn places(plan: &planner::Plan) -> Vec<(String, Vec<String>)> {
     plan.report.groups.iter().map(of).collect()
 }
 
-/// What runs well, and nobody more important needs the room of, is not touched by anything that happens
-/// to somebody that it has nothing to do with.
+/// A healthy group is not affected by the failure of an unrelated group, unless a higher-priority group needs its node.
 #[test]
 fn what_happens_to_one_group_moves_no_other() {
     let kind = Kind { nodes_max: 5, groups_max: 8, runs: false, relations: false };
     for seed in 0..SEEDS / 2 {
-        let (mut dice, mut spec, view) = cluster(seed, kind);
+        let (mut rng, mut spec, view) = cluster(seed, kind);
         for group in &mut spec.groups {
             group.policy.priority = 0;
         }
         let settled = carry_out(&spec, &view, &planner::plan(&spec, &view));
-        let one = dice.pick(&spec.groups).clone();
-        let mut then = settled.clone();
-        let Some(known) = then.groups.get_mut(&one.name) else { continue };
-        for copy in &mut known.copies {
-            for (name, state) in &mut copy.resources {
+        let failing = rng.pick(&spec.groups).clone();
+        let mut executed = settled.clone();
+        let Some(known) = executed.groups.get_mut(&failing.name) else { continue };
+        for instance in &mut known.copies {
+            for (name, state) in &mut instance.resources {
                 *state = planner::State::Failed;
                 let failure = planner::Failure {
                     resource: name.clone(),
-                    node: copy.node.clone(),
-                    at_ms: then.now.unix_ms,
+                    node: instance.node.clone(),
+                    at_ms: executed.now.unix_ms,
                     at_start: false,
                 };
                 known.failures.extend(std::iter::repeat_n(failure, 5));
             }
         }
-        let drains = one.resources.iter().any(|one| one.policy.on_fail == model::desired::OnFail::Drain);
-        let plan = planner::plan(&spec, &then);
-        for step in plan.steps.iter().filter(|step| step.group != one.name && !drains) {
-            // Somebody who had no place may have one now; nobody who had one loses it.
-            let known = then.groups.get(&step.group).cloned().unwrap_or_default();
-            let was_on = known.copies.iter().any(|copy| copy.owned);
+        let drains = failing.resources.iter().any(|resource| resource.policy.on_fail == model::desired::OnFail::Drain);
+        let plan = planner::plan(&spec, &executed);
+        for step in plan.steps.iter().filter(|step| step.group != failing.name && !drains) {
+            // An unplaced group may gain a node, but no placed group may lose its node.
+            let known = executed.groups.get(&step.group).cloned().unwrap_or_default();
+            let was_on = known.copies.iter().any(|instance| instance.owned);
             let mobile = spec
                 .group(&step.group)
                 .is_some_and(|group| group.failback != model::desired::Failback::Never);
-            assert!(!was_on || mobile, "seed {seed}: {step:?}\n{spec:#?}\n{then:#?}");
+            assert!(!was_on || mobile, "seed {seed}: {step:?}\n{spec:#?}\n{executed:#?}");
         }
     }
 }
 
-/// A step for a group that is left alone, or a start without the node's having the group, is what the
-/// checker is for: it sees them.
+/// The checker must detect planted faults: a start without its prerequisites, a duplicate placement, and a placement on
+/// a node that is down.
 #[test]
 fn the_checker_sees_what_is_wrong() {
     let kind = Kind { nodes_max: 4, groups_max: 6, runs: true, relations: true };
-    let mut seen = [0_usize; 3];
+    let mut detected = [0_usize; 3];
     for seed in 0..SEEDS / 4 {
         let (_, spec, view) = cluster(seed, kind);
         let plan = planner::plan(&spec, &view);
-        let objects = |plan: &planner::Plan| !check(&spec, &view, plan).is_empty();
-        let mut hasty = plan.clone();
+        let is_rejected = |plan: &planner::Plan| !check(&spec, &view, plan).is_empty();
+        let mut unordered = plan.clone();
         if let Some(step) =
-            hasty.steps.iter_mut().find(|step| step.action == Action::Start && !step.after.is_empty())
+            unordered.steps.iter_mut().find(|step| step.action == Action::Start && !step.after.is_empty())
         {
             step.after.clear();
-            seen[0] += usize::from(objects(&hasty));
+            detected[0] += usize::from(is_rejected(&unordered));
         }
         let mut doubled = plan.clone();
         let place = doubled.report.groups.iter_mut().find(|report| {
@@ -166,19 +165,19 @@ fn the_checker_sees_what_is_wrong() {
         if let Some(report) = place {
             let twice = report.places[0].clone();
             report.places.push(twice);
-            seen[1] += usize::from(objects(&doubled));
+            detected[1] += usize::from(is_rejected(&doubled));
         }
-        let mut astray = plan.clone();
+        let mut misplaced = plan.clone();
         let gone = view.nodes.iter().find(|node| node.standing == planner::Standing::Down);
-        let place = astray
+        let place = misplaced
             .report
             .groups
             .iter_mut()
             .find(|report| report.places.len() == 1 && report.outcome != planner::Outcome::Frozen);
         if let (Some(report), Some(gone)) = (place, gone) {
             report.places[0].node = gone.name.clone();
-            seen[2] += usize::from(objects(&astray));
+            detected[2] += usize::from(is_rejected(&misplaced));
         }
     }
-    assert!(seen.iter().all(|times| *times > 50), "{seen:?}");
+    assert!(detected.iter().all(|times| *times > 50), "{detected:?}");
 }

@@ -1,4 +1,4 @@
-//! What every node is to every group.
+//! Tests of each node's role for a group.
 
 use planner::verdicts::{Part, verdicts};
 

@@ -1,4 +1,4 @@
-//! The order of steps of different groups.
+//! Dependencies between the steps of different groups.
 
 use super::continuity::{Continuity, is_alone};
 use super::draft::{Draft, Flow};
@@ -10,7 +10,7 @@ use crate::sequence::{Link, sequence};
 use crate::view::State;
 use model::desired::Place;
 
-/// Adds the edges.
+/// Adds all dependency edges between groups.
 pub(super) fn order(
     problem: &Problem<'_>,
     placement: &Placement,
@@ -23,7 +23,7 @@ pub(super) fn order(
         needed(problem, continuity, ix, group, draft);
         one_by_one(group, ix, draft);
         for other in &group.prefer_after {
-            // A wish that speaks against what is needed is no order, and neither is one that comes late.
+            // A preference is ignored if it contradicts a dependency, or if this group is already starting.
             if rank[*other] < rank[ix] && !is_starting(problem, continuity, ix, draft) {
                 if late[ix] || !late[*other] {
                     waits(draft, |flow| &flow.up_first, ix, |flow| &flow.up_last, *other);
@@ -35,8 +35,8 @@ pub(super) fn order(
     for together in &problem.one_at_a_time {
         let mut starting: Vec<GroupIx> =
             together.iter().copied().filter(|ix| !draft.flows[*ix].up_first.is_empty()).collect();
-        // What is starting already goes on first. Whatever it needs is up, so it waits for none of them. What
-        // cannot start yet goes last, so that nobody waits for a lease with it.
+        // A group that is already starting goes first: its dependencies are up, so it waits for none of the others. A
+        // group that waits for a lease to expire goes last, so that it does not delay the others.
         starting.sort_by_key(|ix| (!is_starting(problem, continuity, *ix, draft), late[*ix], rank[*ix]));
         for pair in starting.windows(2) {
             waits(draft, |flow| &flow.up_first, pair[1], |flow| &flow.up_last, pair[0]);
@@ -45,26 +45,26 @@ pub(super) fn order(
     make_room(problem, placement, draft);
 }
 
-/// An order in which everybody comes after whom it needs online, and, as far as that leaves it open,
-/// after whom it would rather come. A circle of needs, which the file cannot have, is broken by name.
+/// Ranks the groups so that each follows its `start_after` dependencies and, where possible, its `prefer_after` groups.
+/// A dependency cycle, which a valid configuration cannot contain, is broken by name.
 fn rank(problem: &Problem<'_>) -> IndexVec<GroupIx, usize> {
     let needs = problem.groups.iter().flat_map(|(then, group)| {
         let needed = group.start_after.iter().flatten();
-        needed.map(move |aim| Link { first: aim.group, then, must: true })
+        needed.map(move |target| Link { first: target.group, then, must: true })
     });
-    let wishes = problem.groups.iter().flat_map(|(then, group)| {
+    let preferences = problem.groups.iter().flat_map(|(then, group)| {
         group.prefer_after.iter().map(move |first| Link { first: *first, then, must: false })
     });
     let mut rank = IndexVec::filled(problem.groups.len(), 0);
-    for (place, ix) in
-        sequence(problem.groups.len(), needs.chain(wishes).collect(), |_| ()).into_iter().enumerate()
+    for (position, ix) in
+        sequence(problem.groups.len(), needs.chain(preferences).collect(), |_| ()).into_iter().enumerate()
     {
-        rank[ix] = place;
+        rank[ix] = position;
     }
     rank
 }
 
-/// Who cannot start before somebody's lease has ended, its own former owner's or that of whom it needs.
+/// Marks the groups that cannot start until a lease expires: that of their previous owner, or of a dependency's.
 fn late(
     problem: &Problem<'_>,
     rank: &IndexVec<GroupIx, usize>,
@@ -77,26 +77,26 @@ fn late(
         let mut first = draft.flows[ix].up_first.iter();
         let waits = first.any(|(_, step)| draft.steps[*step].not_before_ms.is_some());
         let mut needed = problem.groups[ix].start_after.iter().flatten();
-        late[ix] = waits || needed.any(|aim| late[aim.group]);
+        late[ix] = waits || needed.any(|target| late[target.group]);
     }
     late
 }
 
-/// Whether a group is being started already, everywhere where something of it has to start, nothing of
-/// it has to be stopped before, and what it needs is up.
+/// Whether a group is already starting on every node where it has something to start, has nothing to stop first, and
+/// has all its dependencies up.
 fn is_starting(problem: &Problem<'_>, continuity: &Continuity, ix: GroupIx, draft: &Draft<'_>) -> bool {
     let (group, flow) = (&problem.groups[ix], &draft.flows[ix]);
     let has_needs = |node| {
-        group.start_after.iter().all(|any| any.is_empty() || continuity.goes_on(problem, ix, any, node))
+        group.start_after.iter().all(|any_of| any_of.is_empty() || continuity.goes_on(problem, ix, any_of, node))
     };
-    let starting = |copy: &crate::problem::Copy<'_>| {
-        copy.view.owned && copy.states.values().any(|state| *state == State::Starting)
+    let starting = |instance: &crate::problem::Copy<'_>| {
+        instance.view.owned && instance.states.values().any(|state| *state == State::Starting)
     };
     flow.down_first.is_empty()
         && flow.up_first.iter().all(|(node, _)| group.on(*node).is_some_and(starting) && has_needs(*node))
 }
 
-/// Every step of one group's list waits for every step of another's.
+/// Makes every step in `list` of the group `ix` wait for every step in `first` of the group `other`.
 fn waits(
     draft: &mut Draft<'_>,
     list: impl Fn(&Flow) -> &Vec<(NodeIx, usize)>,
@@ -112,7 +112,7 @@ fn waits(
     }
 }
 
-/// What a group needs online is up before it, and down after it.
+/// Orders a group relative to its `start_after` dependencies: it starts after them and stops before them.
 fn needed(
     problem: &Problem<'_>,
     continuity: &Continuity,
@@ -120,16 +120,16 @@ fn needed(
     group: &Group<'_>,
     draft: &mut Draft<'_>,
 ) {
-    for any in group.start_after.iter().filter(|any| !any.is_empty()) {
+    for any_of in group.start_after.iter().filter(|any_of| !any_of.is_empty()) {
         for (node, step) in draft.flows[ix].up_first.clone() {
-            if continuity.goes_on(problem, ix, any, node) {
+            if continuity.goes_on(problem, ix, any_of, node) {
                 continue;
             }
-            let counts = |aim: &Aim, on: NodeIx| !is_alone(problem, ix, *aim) || on == node;
-            let first = any.iter().find_map(|aim| {
-                let up = &draft.flows[aim.group].up_last;
+            let counts = |target: &Aim, on: NodeIx| !is_alone(problem, ix, *target) || on == node;
+            let first = any_of.iter().find_map(|target| {
+                let up = &draft.flows[target.group].up_last;
                 let up: Vec<usize> =
-                    up.iter().filter(|(on, _)| counts(aim, *on)).map(|(_, step)| *step).collect();
+                    up.iter().filter(|(on, _)| counts(target, *on)).map(|(_, step)| *step).collect();
                 (!up.is_empty()).then_some(up)
             });
             for before in first.into_iter().flatten() {
@@ -137,9 +137,9 @@ fn needed(
             }
         }
         for (node, step) in draft.flows[ix].down_last.clone() {
-            for aim in any {
-                for (on, later) in draft.flows[aim.group].down_first.clone() {
-                    if !is_alone(problem, ix, *aim) || on == node {
+            for target in any_of {
+                for (on, later) in draft.flows[target.group].down_first.clone() {
+                    if !is_alone(problem, ix, *target) || on == node {
                         draft.after(later, step);
                     }
                 }
@@ -148,7 +148,7 @@ fn needed(
     }
 }
 
-/// Copies that start and stop one after the other.
+/// Serializes the starts, and the stops, of the instances of a clone with `one_by_one`.
 fn one_by_one(group: &Group<'_>, ix: GroupIx, draft: &mut Draft<'_>) {
     if !group.clones.is_some_and(|clones| clones.one_by_one) {
         return;
@@ -170,94 +170,94 @@ fn chain(first: &[(NodeIx, usize)], last: &[(NodeIx, usize)], draft: &mut Draft<
     }
 }
 
-/// What has to be done before somebody else may come to a place.
+/// A step by which a group vacates a node, and for which an arriving group may have to wait.
 struct Leaving {
     group: GroupIx,
     node: NodeIx,
     step: usize,
-    /// Only its primary goes; a replica stays.
+    /// Only the primary role is given up; the instance stays as a replica.
     primary_only: bool,
 }
 
-/// Whoever comes to a node waits for those that leave it, if there would be no room, or if they are never
-/// together.
+/// Makes a group that arrives on a node wait for departing groups that use the same limited capacity or conflict with
+/// it through `never_with`.
 fn make_room(problem: &Problem<'_>, placement: &Placement, draft: &mut Draft<'_>) {
-    let leaving = leaving(problem, placement, draft);
-    if leaving.is_empty() {
+    let departures = leaving(problem, placement, draft);
+    if departures.is_empty() {
         return;
     }
     for (ix, group) in problem.groups.iter() {
-        let others = || leaving.iter().filter(|one| one.group != ix);
+        let others = || departures.iter().filter(|departure| departure.group != ix);
         if !(group.uses.is_empty() && group.apart.is_empty() && group.apart_from_primary.is_empty()) {
             for (node, step) in draft.flows[ix].up_first.clone() {
-                for one in others().filter(|one| is_in_the_way(problem, group, node, one)) {
-                    draft.after(step, one.step);
+                for departure in others().filter(|departure| is_in_the_way(problem, group, node, departure)) {
+                    draft.after(step, departure.step);
                 }
             }
         }
-        // A primary comes where its copy has been for long.
+        // A promotion can happen on an instance that is already running, so it needs its own edges.
         let steps = 0..if group.primary_apart.is_empty() { 0 } else { draft.steps.len() };
         for step in steps {
             let (of, node) = (draft.steps[step].group, draft.steps[step].node);
             if of == ix && draft.steps[step].action == Action::Promote {
                 let apart =
-                    |one: &&Leaving| !one.primary_only && is_apart(problem, &group.primary_apart, node, one);
-                for one in others().filter(apart) {
-                    draft.after(step, one.step);
+                    |departure: &&Leaving| !departure.primary_only && is_apart(problem, &group.primary_apart, node, departure);
+                for departure in others().filter(apart) {
+                    draft.after(step, departure.step);
                 }
             }
         }
     }
 }
 
-/// Where somebody leaves, or a primary becomes a replica.
+/// Collects the steps by which a group leaves a node or a primary becomes a replica.
 fn leaving(problem: &Problem<'_>, placement: &Placement, draft: &Draft<'_>) -> Vec<Leaving> {
-    let mut leaving = Vec::new();
+    let mut departures = Vec::new();
     for (group, _) in problem.groups.iter() {
         let flow = &draft.flows[group];
-        let stays = |node: NodeIx| placement.choices[group].places.iter().find(|at| at.node == node);
+        let stays = |node: NodeIx| placement.choices[group].places.iter().find(|place| place.node == node);
         let gone = flow.down_last.iter().filter(|(node, _)| stays(*node).is_none());
-        leaving.extend(gone.map(|(node, step)| Leaving {
+        departures.extend(gone.map(|(node, step)| Leaving {
             group,
             node: *node,
             step: *step,
             primary_only: false,
         }));
-        // What is handed over while it runs leaves by coming up elsewhere.
+        // A live-migrated group vacates its node with the migration step, which is recorded as a starting step.
         let handed_over =
             flow.up_first.iter().filter(|(_, step)| draft.steps[*step].action == Action::Migrate);
-        leaving.extend(handed_over.map(|(_, step)| Leaving {
+        departures.extend(handed_over.map(|(_, step)| Leaving {
             group,
             node: draft.steps[*step].node,
             step: *step,
             primary_only: false,
         }));
         let demoted = flow.down_first.iter().filter(|(node, step)| {
-            draft.steps[*step].action == Action::Demote && stays(*node).is_some_and(|at| !at.primary)
+            draft.steps[*step].action == Action::Demote && stays(*node).is_some_and(|place| !place.primary)
         });
-        leaving.extend(demoted.map(|(node, step)| Leaving {
+        departures.extend(demoted.map(|(node, step)| Leaving {
             group,
             node: *node,
             step: *step,
             primary_only: true,
         }));
     }
-    leaving
+    departures
 }
 
-fn is_in_the_way(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx, one: &Leaving) -> bool {
-    let uses = |measure: usize| problem.groups[one.group].uses.iter().any(|(of, _)| *of == measure);
+fn is_in_the_way(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx, departure: &Leaving) -> bool {
+    let uses = |measure: usize| problem.groups[departure.group].uses.iter().any(|(of, _)| *of == measure);
     let limited = |measure: usize| problem.nodes[node].capacity[measure].is_some();
     let shares = |(of, _): &(usize, u64)| limited(*of) && uses(*of);
-    is_apart(problem, &group.apart_from_primary, node, one)
-        || (!one.primary_only && is_apart(problem, &group.apart, node, one))
-        || (!one.primary_only && node == one.node && group.uses.iter().any(shares))
+    is_apart(problem, &group.apart_from_primary, node, departure)
+        || (!departure.primary_only && is_apart(problem, &group.apart, node, departure))
+        || (!departure.primary_only && node == departure.node && group.uses.iter().any(shares))
 }
 
-/// Whether somebody who leaves is among those who are never at a node, or in its failure domain.
-fn is_apart(problem: &Problem<'_>, never: &[(GroupIx, Place)], node: NodeIx, one: &Leaving) -> bool {
-    let same_domain = problem.nodes[node].domain == problem.nodes[one.node].domain;
+/// Whether the departing group is in `never` and conflicts on this node, or in its failure domain.
+fn is_apart(problem: &Problem<'_>, never: &[(GroupIx, Place)], node: NodeIx, departure: &Leaving) -> bool {
+    let same_domain = problem.nodes[node].domain == problem.nodes[departure.node].domain;
     never.iter().any(|(other, place)| {
-        *other == one.group && (node == one.node || (*place == Place::FailureDomain && same_domain))
+        *other == departure.group && (node == departure.node || (*place == Place::FailureDomain && same_domain))
     })
 }

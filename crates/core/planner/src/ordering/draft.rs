@@ -1,4 +1,4 @@
-//! Steps while they are being put together.
+//! Steps under construction, before they are sorted and numbered.
 
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
 use crate::placement::Placement;
@@ -7,30 +7,30 @@ use crate::problem::Problem;
 use crate::report;
 use model::ResourceName;
 
-/// The reason for a step.
+/// The cause of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Because {
-    /// The group is to be elsewhere, or nowhere, or here: its report says why.
+    /// The step follows from the placement; the group's report gives the reason.
     Placed,
-    /// It failed.
+    /// The resource failed.
     Failed,
-    /// Its parameters have changed.
+    /// The resource's parameters have changed.
     Changed,
-    /// It does not run, and should.
+    /// The resource should be running but is not.
     NotRunning,
-    /// It needs that resource of its group, which is stopped.
+    /// The resource depends on this resource of its group, which is stopped.
     NeedsResource(ResourceIx),
-    /// It needs that group, which is interrupted.
+    /// The group depends on this group, which is interrupted.
     NeedsGroup(GroupIx),
-    /// It was found on several nodes.
+    /// The group was found running on several nodes.
     FoundTwice,
-    /// The file does not know it any more.
+    /// The resource is no longer in the cluster configuration.
     Stranger,
-    /// Nobody knows whether it runs.
+    /// The resource's state is unknown.
     Unknown,
 }
 
-/// A step without its number.
+/// A step that has no final id yet.
 pub(super) struct Drafted<'a> {
     pub(super) action: Action,
     pub(super) group: GroupIx,
@@ -42,24 +42,24 @@ pub(super) struct Drafted<'a> {
     pub(super) because: Because,
 }
 
-/// Where steps of a group begin and end: what others wait for, or are waited for by.
+/// The first and last steps of a group on each node. Edges between groups attach to these steps.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Flow {
-    /// The first steps down, on each node: stops and demotions that wait for nothing in the group.
+    /// The first stopping steps: stops and demotions that wait for no other step of the group.
     pub(super) down_first: Vec<(NodeIx, usize)>,
-    /// The last steps down.
+    /// The last stopping steps.
     pub(super) down_last: Vec<(NodeIx, usize)>,
-    /// The first steps up.
+    /// The first starting steps.
     pub(super) up_first: Vec<(NodeIx, usize)>,
-    /// The last steps up.
+    /// The last starting steps.
     pub(super) up_last: Vec<(NodeIx, usize)>,
 }
 
-/// Steps, and where those of each group begin and end.
+/// The steps under construction, with the first and last steps of each group.
 pub(super) struct Draft<'a> {
     pub(super) steps: Vec<Drafted<'a>>,
     pub(super) flows: IndexVec<GroupIx, Flow>,
-    /// Groups that are not handed over while they run, although they could be.
+    /// Groups that are stopped and started although they support live migration.
     pub(super) cold: IndexVec<GroupIx, bool>,
 }
 
@@ -68,98 +68,98 @@ impl<'a> Draft<'a> {
         Self { steps: Vec::new(), flows: IndexVec::filled(groups, Flow::default()), cold }
     }
 
-    /// Adds a step with a group, and says its number.
-    pub(super) fn add(&mut self, action: Action, group: GroupIx, node: NodeIx, because: Because) -> usize {
-        self.add_of(action, group, None, node, because)
+    /// Adds a step for a whole group and returns its index.
+    pub(super) fn add(&mut self, action: Action, group: GroupIx, node: NodeIx, cause: Because) -> usize {
+        self.add_of(action, group, None, node, cause)
     }
 
-    /// Adds a step with a resource of a group, and says its number.
+    /// Adds a step for a resource of a group and returns its index.
     pub(super) fn add_of(
         &mut self,
         action: Action,
         group: GroupIx,
         resource: impl Into<Option<&'a ResourceName>>,
         node: NodeIx,
-        because: Because,
+        cause: Because,
     ) -> usize {
         let resource = resource.into();
         let (to, not_before_ms, after) = (None, None, Vec::new());
-        self.steps.push(Drafted { action, group, resource, node, to, not_before_ms, after, because });
+        self.steps.push(Drafted { action, group, resource, node, to, not_before_ms, after, because: cause });
         self.steps.len() - 1
     }
 
-    /// One step waits for another.
+    /// Makes `step` wait for `first`.
     pub(super) fn after(&mut self, step: usize, first: usize) {
         if step != first && !self.steps[step].after.contains(&first) {
             self.steps[step].after.push(first);
         }
     }
 
-    /// A group that cannot be handed over while it runs, because its step waits, at last, for itself.
+    /// A group that cannot be live-migrated because its migration step is blocked by a dependency cycle.
     pub(super) fn handed_over_in_a_circle(&self) -> Option<GroupIx> {
         if !self.steps.iter().any(|step| step.action == Action::Migrate) {
             return None;
         }
-        let open = self.sorted().err()?;
+        let pending = self.sorted().err()?;
         let stuck =
-            self.steps.iter().zip(open).find(|(step, open)| step.action == Action::Migrate && *open > 0);
+            self.steps.iter().zip(pending).find(|(step, pending)| step.action == Action::Migrate && *pending > 0);
         stuck.map(|(step, _)| step.group)
     }
 
-    /// The steps so that each comes after what it waits for, as far as possible in the order of nodes and
-    /// groups. If some wait for each other in a circle: how many each still waits for.
+    /// Sorts the steps topologically, keeping their order of creation where possible. If there is a cycle, the error
+    /// holds the number of unfinished prerequisites of each step.
     fn sorted(&self) -> Result<Vec<usize>, Vec<usize>> {
         let count = self.steps.len();
-        let mut open: Vec<usize> = self.steps.iter().map(|step| step.after.len()).collect();
+        let mut pending: Vec<usize> = self.steps.iter().map(|step| step.after.len()).collect();
         let mut waiting: Vec<Vec<usize>> = vec![Vec::new(); count];
         for (step, drafted) in self.steps.iter().enumerate() {
             for first in &drafted.after {
                 waiting[*first].push(step);
             }
         }
-        let mut free: std::collections::BTreeSet<usize> =
-            (0..count).filter(|step| open[*step] == 0).collect();
+        let mut ready: std::collections::BTreeSet<usize> =
+            (0..count).filter(|step| pending[*step] == 0).collect();
         let mut order = Vec::with_capacity(count);
-        while let Some(step) = free.pop_first() {
+        while let Some(step) = ready.pop_first() {
             order.push(step);
             for other in &waiting[step] {
-                open[*other] -= 1;
-                if open[*other] == 0 {
-                    free.insert(*other);
+                pending[*other] -= 1;
+                if pending[*other] == 0 {
+                    ready.insert(*other);
                 }
             }
         }
-        if order.len() == count { Ok(order) } else { Err(open) }
+        if order.len() == count { Ok(order) } else { Err(pending) }
     }
 
-    /// Numbers the steps in their order.
+    /// Sorts the steps and assigns their ids.
     pub(super) fn finish(self, problem: &Problem<'_>, placement: &Placement) -> Vec<Step> {
-        let order = self.sorted().unwrap_or_else(|open| {
-            panic!("steps wait for each other in a circle:\n{}", self.stuck(problem, &open))
+        let order = self.sorted().unwrap_or_else(|pending| {
+            panic!("steps form a dependency cycle:\n{}", self.stuck(problem, &pending))
         });
-        let mut number = vec![usize::MAX; order.len()];
-        for (place, step) in order.iter().enumerate() {
-            number[*step] = place;
+        let mut ids = vec![usize::MAX; order.len()];
+        for (id, step) in order.iter().enumerate() {
+            ids[*step] = id;
         }
-        order.into_iter().map(|step| self.step(problem, placement, step, &number)).collect()
+        order.into_iter().map(|step| self.step(problem, placement, step, &ids)).collect()
     }
 
-    /// What waits for ever, for the message of an assertion that never fails.
-    fn stuck(&self, problem: &Problem<'_>, open: &[usize]) -> String {
-        let stuck = self.steps.iter().enumerate().filter(|(step, _)| open[*step] > 0).map(|(step, one)| {
-            let (group, node) = (problem.groups[one.group].name(), problem.nodes[one.node].name);
-            format!("{step} {} {group}/{:?} on {node} after {:?}", one.action, one.resource, one.after)
+    /// Lists the blocked steps, for the message of a panic that should be unreachable.
+    fn stuck(&self, problem: &Problem<'_>, pending: &[usize]) -> String {
+        let stuck = self.steps.iter().enumerate().filter(|(step, _)| pending[*step] > 0).map(|(step, drafted)| {
+            let (group, node) = (problem.groups[drafted.group].name(), problem.nodes[drafted.node].name);
+            format!("{step} {} {group}/{:?} on {node} after {:?}", drafted.action, drafted.resource, drafted.after)
         });
         stuck.collect::<Vec<_>>().join("\n")
     }
 
-    fn step(&self, problem: &Problem<'_>, placement: &Placement, step: usize, number: &[usize]) -> Step {
+    fn step(&self, problem: &Problem<'_>, placement: &Placement, step: usize, ids: &[usize]) -> Step {
         let drafted = &self.steps[step];
         let group = &problem.groups[drafted.group];
-        let mut after: Vec<usize> = drafted.after.iter().map(|first| number[*first]).collect();
+        let mut after: Vec<usize> = drafted.after.iter().map(|first| ids[*first]).collect();
         after.sort_unstable();
         Step {
-            id: number[step],
+            id: ids[step],
             action: drafted.action,
             group: group.name().clone(),
             resource: drafted.resource.cloned(),

@@ -1,4 +1,4 @@
-//! The steps of one group: down where it leaves, up where it comes, and repair where it stays.
+//! The steps of one group: stops on the nodes that it leaves, starts on new nodes, and restarts where it stays.
 
 use super::continuity::{Continuity, Kept};
 use super::draft::{Because, Draft};
@@ -23,21 +23,21 @@ pub(super) fn steps<'a>(
     }
     let places = &placement.choices[ix].places;
     if !draft.cold[ix]
-        && let Some((from, one, to)) = migration(problem, ix, places)
+        && let Some((from, resource, to)) = migration(problem, ix, places)
     {
-        migrate(ix, from, one, to, draft);
+        migrate(ix, from, resource, to, draft);
         return;
     }
     if places.len() == group.copies.len() && places.iter().all(|at| rests(group, continuity, ix, *at)) {
         return;
     }
-    for copy in group.copies.iter().filter(|copy| copy.is_here()) {
-        let stays = places.iter().any(|at| at.node == copy.node);
-        if is_there(problem.nodes[copy.node].standing) {
-            down(problem, continuity, ix, copy, places, stays, draft);
+    for instance in group.copies.iter().filter(|instance| instance.is_here()) {
+        let stays = places.iter().any(|at| at.node == instance.node);
+        if is_there(problem.nodes[instance.node].standing) {
+            down(problem, continuity, ix, instance, places, stays, draft);
         }
     }
-    // Nobody may be up elsewhere before it is down here; copies of a clone do not mind each other.
+    // A group must be down on every other node before it starts. The instances of a clone are independent.
     let gone: Vec<usize> = match group.is_clone() {
         true => Vec::new(),
         false => draft.flows[ix].down_last.iter().map(|(_, step)| *step).collect(),
@@ -47,44 +47,44 @@ pub(super) fn steps<'a>(
     }
 }
 
-/// Whether nothing has to be done with a copy that is to be there: it is, as it should be, and goes on.
+/// Whether an instance needs no steps: it is owned, has the right role, has no orphaned resources and keeps running.
 fn rests(group: &Group<'_>, continuity: &Continuity, ix: GroupIx, at: Chosen) -> bool {
-    let as_it_should = |copy: &&Copy<'_>| {
-        let (is, may_be) = (copy.view.primary, copy.view.may_be_primary());
-        copy.view.owned && is == at.primary && may_be == at.primary && copy.strangers.is_empty()
+    let is_converged = |instance: &&Copy<'_>| {
+        let (is, may_be) = (instance.view.primary, instance.view.may_be_primary());
+        instance.view.owned && is == at.primary && may_be == at.primary && instance.strangers.is_empty()
     };
     continuity.kept(ix, at.node).is_some_and(|kept| kept.goes_on)
-        && group.on(at.node).filter(as_it_should).is_some()
+        && group.on(at.node).filter(is_converged).is_some()
 }
 
-/// Stops what has to be stopped on a node.
+/// Adds the demote, stop and release steps of an instance.
 fn down<'a>(
     problem: &Problem<'a>,
     continuity: &Continuity,
     ix: GroupIx,
-    copy: &Copy<'a>,
+    instance: &Copy<'a>,
     places: &[Chosen],
     stays: bool,
     draft: &mut Draft<'a>,
 ) {
-    let (group, node) = (&problem.groups[ix], copy.node);
+    let (group, node) = (&problem.groups[ix], instance.node);
     let kept = continuity.kept(ix, node).filter(|_| stays);
-    let because = |resource: ResourceIx| match kept {
+    let cause = |resource: ResourceIx| match kept {
         Some(kept) => kept.stopped(resource),
-        None => copy.states[resource].may_run().then_some(Because::Placed),
+        None => instance.states[resource].may_run().then_some(Because::Placed),
     };
     let mut stops = IndexVec::<ResourceIx, Option<usize>>::filled(group.spec.resources.len(), None);
     let mut steps: Vec<usize> = Vec::new();
-    for name in &copy.strangers {
+    for name in &instance.strangers {
         steps.push(draft.add_of(Action::Stop, ix, *name, node, Because::Stranger));
     }
-    for (resource, one) in group.resources().rev() {
-        if let Some(because) = because(resource) {
-            // What nobody knows of is looked at, not stopped: on a node that never had it there may be nothing
-            // that could be stopped, and an agent that would take long to find that out.
-            let step = match copy.states[resource] {
-                State::Unknown => draft.add_of(Action::Probe, ix, &one.name, node, Because::Unknown),
-                _ => draft.add_of(Action::Stop, ix, &one.name, node, because),
+    for (resource, spec) in group.resources().rev() {
+        if let Some(cause) = cause(resource) {
+            // A resource in an unknown state is probed, not stopped: on a node that never ran it there may be nothing
+            // to stop, and its agent could take a long time to discover that.
+            let step = match instance.states[resource] {
+                State::Unknown => draft.add_of(Action::Probe, ix, &spec.name, node, Because::Unknown),
+                _ => draft.add_of(Action::Stop, ix, &spec.name, node, cause),
             };
             stops[resource] = Some(step);
             steps.push(step);
@@ -100,19 +100,19 @@ fn down<'a>(
         }
     }
     let stays_primary = places.iter().any(|at| at.node == node && at.primary);
-    // One that is just becoming the primary is none of two either.
-    let is_one = copy.view.primary || copy.view.chosen && !stays_primary;
-    let demoted = is_one && (!stays_primary || !steps.is_empty());
+    // A promotion in progress counts too: it must be undone before another instance is promoted.
+    let has_role = instance.view.primary || instance.view.chosen && !stays_primary;
+    let demoted = has_role && (!stays_primary || !steps.is_empty());
     if demoted {
         let stopped = kept.and_then(|kept| kept.first_stopped());
-        let because = stopped.filter(|_| stays_primary).unwrap_or(Because::Placed);
-        let step = draft.add(Action::Demote, ix, node, because);
+        let cause = stopped.filter(|_| stays_primary).unwrap_or(Because::Placed);
+        let step = draft.add(Action::Demote, ix, node, cause);
         for stop in &steps {
             draft.after(*stop, step);
         }
         steps.push(step);
     }
-    if !stays && copy.view.owned {
+    if !stays && instance.view.owned {
         let release = draft.add(Action::Release, ix, node, Because::Placed);
         for step in ends(draft, &steps).1 {
             draft.after(release, step);
@@ -124,7 +124,7 @@ fn down<'a>(
     draft.flows[ix].down_last.extend(last.into_iter().map(|step| (node, step)));
 }
 
-/// Promotes the copy on a node, after its other steps and after every demotion of the group.
+/// Promotes the instance on a node, after its other steps and after every demotion in the group.
 fn promote<'a>(
     problem: &Problem<'a>,
     ix: GroupIx,
@@ -146,7 +146,7 @@ fn promote<'a>(
     promote
 }
 
-/// Starts what has to be started on a node.
+/// Adds the acquire, probe, start and promote steps on a chosen node.
 fn up<'a>(
     problem: &Problem<'a>,
     continuity: &Continuity,
@@ -156,33 +156,33 @@ fn up<'a>(
     draft: &mut Draft<'a>,
 ) {
     let (group, node) = (&problem.groups[ix], at.node);
-    let copy = group.on(node);
+    let instance = group.on(node);
     let kept = continuity.kept(ix, node);
     let mut steps: Vec<usize> = Vec::new();
-    if copy.is_none_or(|copy| !copy.view.owned) {
+    if instance.is_none_or(|instance| !instance.view.owned) {
         let acquire = draft.add(Action::Acquire, ix, node, Because::Placed);
         draft.steps[acquire].not_before_ms = not_before(problem, group, node);
         steps.push(acquire);
     }
-    if let Some(unknown) = copy.filter(|copy| copy.states.values().any(|state| *state == State::Unknown)) {
-        let is_looked_at = |resource| kept.is_some_and(|kept| kept.stopped(resource).is_some());
+    if let Some(unknown) = instance.filter(|instance| instance.states.values().any(|state| *state == State::Unknown)) {
+        let is_probed = |resource| kept.is_some_and(|kept| kept.stopped(resource).is_some());
         let all = unknown.states.iter().filter(|(_, state)| **state == State::Unknown);
-        for (resource, _) in all.filter(|(resource, _)| !is_looked_at(*resource)) {
+        for (resource, _) in all.filter(|(resource, _)| !is_probed(*resource)) {
             draft.add_of(Action::Probe, ix, &group.resource(resource).name, node, Because::Unknown);
         }
-        // What is found out changes nothing; whose the group is does.
+        // A probe changes nothing and need not wait. A change of ownership must wait for the other nodes' stops.
         for (step, before) in steps.iter().flat_map(|step| gone.iter().map(move |before| (*step, *before))) {
             draft.after(step, before);
         }
         return;
     }
-    let starts = starts(problem, group, ix, node, copy, kept, draft);
-    let first_of_all = steps.clone();
+    let starts = starts(problem, group, ix, node, instance, kept, draft);
+    let acquires = steps.clone();
     let needs = if starts.values().any(Option::is_some) { group.needs() } else { IndexVec::new(Vec::new()) };
     for (resource, step) in starts.iter().filter_map(|(resource, step)| Some((resource, (*step)?))) {
         for any in &needs[resource] {
-            // Where an alternative runs already there is nothing to wait for; else the first that starts.
-            let runs = |other: &ResourceIx| starts[*other].is_none() && is_up(copy, kept, *other);
+            // If an alternative is already running, do not wait. Otherwise wait for the first one that is started.
+            let runs = |other: &ResourceIx| starts[*other].is_none() && is_up(instance, kept, *other);
             let starting = any.iter().find_map(|other| starts[*other]);
             if let Some(first) = starting.filter(|_| !any.iter().any(runs)) {
                 draft.after(step, first);
@@ -192,11 +192,11 @@ fn up<'a>(
             draft.after(step, first);
         }
         if draft.steps[step].after.is_empty() {
-            draft.steps[step].after.extend(&first_of_all);
+            draft.steps[step].after.extend(&acquires);
         }
         steps.push(step);
     }
-    if at.primary && (copy.is_none_or(|copy| !copy.view.primary) || !steps.is_empty()) {
+    if at.primary && (instance.is_none_or(|instance| !instance.view.primary) || !steps.is_empty()) {
         let promote = promote(problem, ix, node, &steps, draft);
         steps.push(promote);
     }
@@ -212,43 +212,43 @@ fn up<'a>(
     draft.flows[ix].up_last.extend(last.into_iter().map(|step| (node, step)));
 }
 
-/// The start of each resource that is not up, and can be.
+/// Adds a start step for each resource that is not running and can be started.
 fn starts<'a>(
     problem: &Problem<'a>,
     group: &Group<'a>,
     ix: GroupIx,
     node: NodeIx,
-    copy: Option<&Copy<'_>>,
+    instance: Option<&Copy<'_>>,
     kept: Option<&Kept>,
     draft: &mut Draft<'a>,
 ) -> IndexVec<ResourceIx, Option<usize>> {
     let mut starts = IndexVec::filled(group.spec.resources.len(), None);
     let waiting = crate::problem::added::waiting(problem, group, node);
-    for (resource, one) in group.resources().filter(|(resource, _)| !waiting.contains(resource)) {
-        let ignored = one.policy.on_fail == OnFail::Ignore
-            && copy.is_some_and(|copy| copy.states[resource] == State::Failed)
+    for (resource, spec) in group.resources().filter(|(resource, _)| !waiting.contains(resource)) {
+        let ignored = spec.policy.on_fail == OnFail::Ignore
+            && instance.is_some_and(|instance| instance.states[resource] == State::Failed)
             && kept.is_some_and(|kept| kept.stopped(resource).is_none());
-        let given_up = one.policy.optional && worn_resource(problem, group, resource, node).is_some();
-        if is_up(copy, kept, resource) || ignored || given_up || one.policy.unmanaged {
+        let given_up = spec.policy.optional && worn_resource(problem, group, resource, node).is_some();
+        if is_up(instance, kept, resource) || ignored || given_up || spec.policy.unmanaged {
             continue;
         }
-        let because = match (kept.and_then(|kept| kept.stopped(resource)), copy) {
-            (Some(because), _) => because,
-            (None, Some(copy)) if copy.view.owned => Because::NotRunning,
+        let cause = match (kept.and_then(|kept| kept.stopped(resource)), instance) {
+            (Some(cause), _) => cause,
+            (None, Some(instance)) if instance.view.owned => Because::NotRunning,
             _ => Because::Placed,
         };
-        starts[resource] = Some(draft.add_of(Action::Start, ix, &one.name, node, because));
+        starts[resource] = Some(draft.add_of(Action::Start, ix, &spec.name, node, cause));
     }
     starts
 }
 
-/// Whether a resource runs on a node, and goes on.
-fn is_up(copy: Option<&Copy<'_>>, kept: Option<&Kept>, resource: ResourceIx) -> bool {
-    copy.is_some_and(|copy| copy.states[resource].serves())
+/// Whether a resource is running on a node and will not be stopped.
+fn is_up(instance: Option<&Copy<'_>>, kept: Option<&Kept>, resource: ResourceIx) -> bool {
+    instance.is_some_and(|instance| instance.states[resource].serves())
         && kept.is_some_and(|kept| kept.stopped(resource).is_none())
 }
 
-/// Those of these steps that wait for none of them, and those that none of them waits for.
+/// Returns the sources and the sinks among these steps, considering only the edges between them.
 fn ends(draft: &Draft<'_>, steps: &[usize]) -> (Vec<usize>, Vec<usize>) {
     let waits = |step: &usize| draft.steps[*step].after.iter().any(|first| steps.contains(first));
     let is_waited_for = |step: &usize| steps.iter().any(|other| draft.steps[*other].after.contains(step));
@@ -256,47 +256,47 @@ fn ends(draft: &Draft<'_>, steps: &[usize]) -> (Vec<usize>, Vec<usize>) {
     (first, steps.iter().copied().filter(|step| !is_waited_for(step)).collect())
 }
 
-/// When a node that is gone has surely let go of a group of which there is one.
+/// For a group that is not a clone: the time by which every lost node has certainly stopped it, in Unix milliseconds.
 fn not_before(problem: &Problem<'_>, group: &Group<'_>, to: NodeIx) -> Option<u64> {
-    let others = group.copies.iter().filter(|copy| !group.is_clone() && copy.node != to && copy.is_here());
-    others.filter_map(|copy| lease_end(problem, copy)).max()
+    let others = group.copies.iter().filter(|instance| !group.is_clone() && instance.node != to && instance.is_here());
+    others.filter_map(|instance| lease_end(problem, instance)).max()
 }
 
-/// When a primary that is gone is surely primary no more.
+/// The time by which every lost primary has certainly given up that role, in Unix milliseconds.
 fn primary_not_before(problem: &Problem<'_>, group: &Group<'_>, to: NodeIx) -> Option<u64> {
-    let others = group.copies.iter().filter(|copy| copy.node != to && copy.view.may_be_primary());
-    others.filter_map(|copy| lease_end(problem, copy)).max()
+    let others = group.copies.iter().filter(|instance| instance.node != to && instance.view.may_be_primary());
+    others.filter_map(|instance| lease_end(problem, instance)).max()
 }
 
-fn lease_end(problem: &Problem<'_>, copy: &Copy<'_>) -> Option<u64> {
-    match copy.view.takeover {
-        _ if is_there(problem.nodes[copy.node].standing) => None,
+fn lease_end(problem: &Problem<'_>, instance: &Copy<'_>) -> Option<u64> {
+    match instance.view.takeover {
+        _ if is_there(problem.nodes[instance.node].standing) => None,
         Takeover::At(at_ms) => Some(at_ms).filter(|at_ms| *at_ms > problem.now.unix_ms),
         Takeover::Now | Takeover::Never(_) => None,
     }
 }
 
-/// Where a group is handed over to while it runs, if it is: it is one resource that can be, it runs well,
-/// and the node that it leaves is there.
+/// The source node, resource and target node of a live migration, if one is possible: the group consists of a single
+/// resource that supports it, that resource is online, and the source node is available.
 fn migration<'a>(
     problem: &Problem<'a>,
     ix: GroupIx,
     places: &[Chosen],
 ) -> Option<(NodeIx, &'a ResourceSpec, NodeIx)> {
     let group = &problem.groups[ix];
-    let ([to], [copy], [one]) = (places, group.copies.as_slice(), group.spec.resources.as_slice()) else {
+    let ([to], [instance], [resource]) = (places, group.copies.as_slice(), group.spec.resources.as_slice()) else {
         return None;
     };
-    let can = one.policy.live_migration && !group.is_clone();
-    let runs = copy.view.owned
-        && copy.strangers.is_empty()
-        && copy.states.values().all(|state| *state == State::Online)
-        && is_there(problem.nodes[copy.node].standing);
-    (can && runs && copy.node != to.node).then_some((copy.node, one, to.node))
+    let is_supported = resource.policy.live_migration && !group.is_clone();
+    let runs = instance.view.owned
+        && instance.strangers.is_empty()
+        && instance.states.values().all(|state| *state == State::Online)
+        && is_there(problem.nodes[instance.node].standing);
+    (is_supported && runs && instance.node != to.node).then_some((instance.node, resource, to.node))
 }
 
-fn migrate<'a>(ix: GroupIx, from: NodeIx, one: &'a ResourceSpec, to: NodeIx, draft: &mut Draft<'a>) {
-    let step = draft.add_of(Action::Migrate, ix, &one.name, from, Because::Placed);
+fn migrate<'a>(ix: GroupIx, from: NodeIx, resource: &'a ResourceSpec, to: NodeIx, draft: &mut Draft<'a>) {
+    let step = draft.add_of(Action::Migrate, ix, &resource.name, from, Because::Placed);
     draft.steps[step].to = Some(to);
     let release = draft.add(Action::Release, ix, from, Because::Placed);
     draft.after(release, step);

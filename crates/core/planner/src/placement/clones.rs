@@ -1,4 +1,4 @@
-//! The choice of a group that runs on several nodes.
+//! Placement of a clone, which runs on several nodes.
 
 use super::keys::{self, Key};
 use super::primaries;
@@ -9,75 +9,75 @@ use crate::ids::{GroupIx, NodeIx};
 use crate::problem::Aim;
 use model::desired::Place;
 
-/// The nodes where a copy can be, each with its key. The others become a part of `weighed`, with what bars them.
-fn candidates(room: &Room<'_>, ix: GroupIx, weighed: &mut Vec<(NodeIx, Verdict)>) -> Vec<(NodeIx, Key)> {
-    let mut open = Vec::new();
-    for node in room.problem.nodes.places() {
-        let can = match alone(room, ix, node) {
-            Some(bar) => Err(bar),
-            None => can_be(room, ix, node),
+/// The eligible nodes with their sort keys. Excluded nodes are appended to `verdicts`.
+fn candidates(pass: &Room<'_>, ix: GroupIx, verdicts: &mut Vec<(NodeIx, Verdict)>) -> Vec<(NodeIx, Key)> {
+    let mut eligible = Vec::new();
+    for node in pass.problem.nodes.places() {
+        let eligibility = match alone(pass, ix, node) {
+            Some(exclusion) => Err(exclusion),
+            None => can_be(pass, ix, node),
         };
-        match can {
-            Err(bar) => weighed.push((node, Verdict::Barred(bar))),
-            Ok(makes_room) => open.push((node, keys::key(room, ix, node, makes_room))),
+        match eligibility {
+            Err(exclusion) => verdicts.push((node, Verdict::Barred(exclusion))),
+            Ok(displaces) => eligible.push((node, keys::key(pass, ix, node, displaces))),
         }
     }
-    open
+    eligible
 }
 
-/// The best nodes for a group's copies, and which of them are primary.
-pub(super) fn choose(room: &mut Room<'_>, ix: GroupIx) -> Choice {
-    let problem = room.problem;
+/// Chooses the best nodes for the instances of a clone, and the primaries among them.
+pub(super) fn choose(pass: &mut Room<'_>, ix: GroupIx) -> Choice {
+    let problem = pass.problem;
     let group = &problem.groups[ix];
     let clones = group.clones.unwrap_or_default();
     let wanted = clones.max.map_or(problem.nodes.len(), |max| max as usize);
-    let mut weighed = Vec::with_capacity(problem.nodes.len());
-    let mut open = candidates(room, ix, &mut weighed);
+    let mut verdicts = Vec::with_capacity(problem.nodes.len());
+    let mut eligible = candidates(pass, ix, &mut verdicts);
     let mut places: Vec<Chosen> = Vec::new();
     let mut worst = None;
     while places.len() < wanted {
         let in_domain = |node: NodeIx| {
             let domain = problem.nodes[node].domain;
-            places.iter().filter(|at| problem.nodes[at.node].domain == domain).count()
+            places.iter().filter(|place| problem.nodes[place.node].domain == domain).count()
         };
-        let best = open.iter().map(|(node, key)| (key.in_domain(in_domain(*node)), *node)).min();
+        let best = eligible.iter().map(|(node, key)| (key.in_domain(in_domain(*node)), *node)).min();
         let Some((key, node)) = best else { break };
-        open.retain(|(other, _)| *other != node);
+        eligible.retain(|(other, _)| *other != node);
         worst = Some(key);
         places.push(Chosen { node, primary: false });
-        weighed.push((node, Verdict::Chosen));
+        verdicts.push((node, Verdict::Chosen));
         if group.spec.policy.apart_by == Place::FailureDomain {
             let same = |other: &NodeIx| problem.nodes[*other].domain == problem.nodes[node].domain;
-            let barred = open.iter().filter(|(other, _)| same(other));
-            weighed.extend(barred.map(|(other, _)| (*other, Verdict::Barred(Bar::SameDomain))));
-            open.retain(|(other, _)| !same(other));
+            let barred = eligible.iter().filter(|(other, _)| same(other));
+            verdicts.extend(barred.map(|(other, _)| (*other, Verdict::Barred(Bar::SameDomain))));
+            eligible.retain(|(other, _)| !same(other));
         }
     }
-    for (node, key) in &open {
+    for (node, key) in &eligible {
         let domain = problem.nodes[*node].domain;
-        let beside = places.iter().filter(|at| problem.nodes[at.node].domain == domain).count();
-        let lost = |worst: Key| Verdict::Less(worst.differs(&key.in_domain(beside)));
-        weighed.push((*node, worst.map_or(Verdict::Enough, lost)));
+        let in_domain_count = places.iter().filter(|place| problem.nodes[place.node].domain == domain).count();
+        let lost = |worst: Key| Verdict::Less(worst.differs(&key.in_domain(in_domain_count)));
+        verdicts.push((*node, worst.map_or(Verdict::Enough, lost)));
     }
-    weighed.sort_unstable_by_key(|(node, _)| *node);
-    places.sort_unstable_by_key(|at| at.node);
-    primaries::choose(room, ix, &mut places);
+    verdicts.sort_unstable_by_key(|(node, _)| *node);
+    places.sort_unstable_by_key(|place| place.node);
+    primaries::choose(pass, ix, &mut places);
     let why = match places.as_slice() {
         [] => PlacementReason::Nowhere,
-        here if here.iter().all(|at| room.is_here(ix, at.node)) => PlacementReason::Stays,
+        here if here.iter().all(|place| pass.is_here(ix, place.node)) => PlacementReason::Stays,
         _ => PlacementReason::Best,
     };
-    Choice { places, why, weighed }
+    Choice { places, why, weighed: verdicts }
 }
 
-/// A copy that needs only the copy of another group on its own node cannot be where that is not.
-fn alone(room: &Room<'_>, ix: GroupIx, node: NodeIx) -> Option<Bar> {
-    let group = &room.problem.groups[ix];
+/// Excludes a node on which a dependency is unmet. An interleaved dependency must run on that same node.
+fn alone(pass: &Room<'_>, ix: GroupIx, node: NodeIx) -> Option<Bar> {
+    let group = &pass.problem.groups[ix];
     let is_met =
-        |aim: &Aim| match room.problem.groups[aim.group].clones.is_some_and(|clones| clones.interleave) {
-            true => room.will_serve_on(*aim, node),
-            false => room.will_serve(*aim),
+        |target: &Aim| match pass.problem.groups[target.group].clones.is_some_and(|clones| clones.interleave) {
+            true => pass.will_serve_on(*target, node),
+            false => pass.will_serve(*target),
         };
-    let unmet = |any: &&Vec<Aim>| !any.is_empty() && !any.iter().any(is_met);
-    group.start_after.iter().find(unmet).and_then(|any| any.first()).map(|aim| Bar::Elsewhere(*aim))
+    let unmet = |any_of: &&Vec<Aim>| !any_of.is_empty() && !any_of.iter().any(is_met);
+    group.start_after.iter().find(unmet).and_then(|any_of| any_of.first()).map(|target| Bar::Elsewhere(*target))
 }

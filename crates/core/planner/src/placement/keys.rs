@@ -1,7 +1,7 @@
-//! The criteria, in their order: what makes one node better than another for a group.
+//! The ordered criteria that rank the eligible nodes for a group.
 //!
-//! They are compared one after the other, and the first that differs decides. So there is always one
-//! sentence that says why a node lost, and no weight hides behind another.
+//! They are compared lexicographically: the first criterion that differs decides. So a single reason always explains
+//! why a node lost, and no weights interact.
 
 use super::bars::{self, MakesRoom};
 use super::room::Room;
@@ -13,34 +13,34 @@ use model::desired::Place;
 /// A criterion. The order of the variants is the order in which they are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Criterion {
-    /// Nobody less important has to leave.
+    /// No lower-priority group has to leave the node.
     MakesRoom,
-    /// More of those that run only where it runs can be there.
+    /// More of the colocated groups (those that name this group in `runs_with`) can run on the node.
     Carries,
-    /// The administrator asked for it.
+    /// An administrator requested a move to the node.
     Asked,
-    /// It did not fail to start there lately, or more often than is put up with.
+    /// The group has not recently failed to start on the node, nor exceeded its restart limit there.
     FailedStart,
-    /// It is there, and its policy keeps it.
+    /// The group is on the node, and its failback policy keeps it there.
     Stays,
-    /// What it stands on is there as it was validated.
+    /// The components that the group depends on match the baseline on the node.
     Ready,
-    /// It is worth more: preferred owners, scores, rules, neighbours, stickiness.
+    /// The node has a higher score: preferred owners, scores, rules, affinities and stickiness.
     Score,
-    /// Fewer copies of it are in that failure domain.
+    /// The node's failure domain has fewer instances of the group.
     Domain,
-    /// It is there.
+    /// The group is already on the node.
     Here,
-    /// The smaller part of what it uses there would be used.
+    /// The node would have a lower utilization of the capacities that the group uses.
     Share,
-    /// Fewer groups are there.
+    /// The node has fewer groups.
     Count,
-    /// It joined earlier.
+    /// The node joined the cluster earlier.
     Order,
 }
 
 impl Criterion {
-    /// All of them, in their order.
+    /// All criteria, in order of comparison.
     pub(crate) const ALL: [Self; 12] = [
         Self::MakesRoom,
         Self::Carries,
@@ -57,60 +57,60 @@ impl Criterion {
     ];
 }
 
-/// The values of a node by each criterion, in their order; less is better.
+/// A node's value for each criterion, in order of comparison. Lower is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key([i64; Criterion::ALL.len()]);
 
 impl Key {
-    /// The first criterion by which they differ.
+    /// The first criterion on which two keys differ.
     pub(super) fn differs(&self, other: &Self) -> Criterion {
-        let first = self.0.iter().zip(&other.0).position(|(one, other)| one != other);
+        let first = self.0.iter().zip(&other.0).position(|(left, right)| left != right);
         Criterion::ALL[first.unwrap_or(Criterion::ALL.len() - 1)]
     }
 
-    /// The same in a domain that has so many copies already.
-    pub(super) fn in_domain(mut self, copies: usize) -> Self {
-        self.0[Criterion::Domain as usize] = copies as i64;
+    /// This key for a failure domain that already has the given number of instances.
+    pub(super) fn in_domain(mut self, instances: usize) -> Self {
+        self.0[Criterion::Domain as usize] = instances as i64;
         self
     }
 }
 
-/// How good a node is for a group that can be there.
-pub(super) fn key(room: &Room<'_>, ix: GroupIx, node: NodeIx, makes_room: MakesRoom) -> Key {
-    let (problem, group) = (room.problem, &room.problem.groups[ix]);
-    let here = room.is_here(ix, node);
-    let asked = room.asked(ix);
-    let stays = here && !group.mobile && asked.is_none_or(|asked| asked == node);
-    let runs = room.runs(ix, node);
-    // Nothing is better than a node where it may be well, until that is known.
+/// Computes the sort key of an eligible node for a group.
+pub(super) fn key(pass: &Room<'_>, ix: GroupIx, node: NodeIx, displaces: MakesRoom) -> Key {
+    let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
+    let here = pass.is_here(ix, node);
+    let move_target = pass.asked(ix);
+    let stays = here && !group.mobile && move_target.is_none_or(|move_target| move_target == node);
+    let runs = pass.runs(ix, node);
+    // The group may be healthy on a node where its state is unknown, so no other node outranks it until it is probed.
     let is_unknown = here && group.on(node).is_some_and(crate::problem::Copy::is_unknown);
-    let of = |criterion: Criterion| -> i64 {
+    let value_of = |criterion: Criterion| -> i64 {
         match criterion {
             Criterion::MakesRoom | Criterion::FailedStart if is_unknown => 0,
             Criterion::Carries if is_unknown => !(carries_all(problem, ix) as i64),
-            Criterion::MakesRoom => makes_room.0.into(),
-            Criterion::Carries => !(carries(room, ix, node) as i64),
-            Criterion::Asked => (asked != Some(node)).into(),
+            Criterion::MakesRoom => displaces.0.into(),
+            Criterion::Carries => !(carries(pass, ix, node) as i64),
+            Criterion::Asked => (move_target != Some(node)).into(),
             Criterion::FailedStart if runs => 0,
             Criterion::FailedStart => failures(problem, group, node),
             Criterion::Stays => (!stays).into(),
             Criterion::Ready if runs || is_unknown => 0,
             Criterion::Ready => bars::degree(problem, ix, node, here).map_or(0, |degree| 1 + degree as i64),
-            Criterion::Score => -score(room, ix, node),
+            Criterion::Score => -score(pass, ix, node),
             Criterion::Domain => 0,
             Criterion::Here => (!here).into(),
-            Criterion::Share => share(room, ix, node),
-            Criterion::Count => room.count(node) as i64,
+            Criterion::Share => share(pass, ix, node),
+            Criterion::Count => pass.count(node) as i64,
             Criterion::Order => node.0 as i64,
         }
     };
-    Key(Criterion::ALL.map(of))
+    Key(Criterion::ALL.map(value_of))
 }
 
-/// How much the failures of a group speak against a node where it can be. A node where it is just being tried again
-/// goes before others where it could be tried.
+/// The penalty for a group's failures on an eligible node. A node on which a retry is in progress ranks above other
+/// nodes on which a retry is due.
 fn failures(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> i64 {
-    let is_tried = |copy: &Copy<'_>| copy.states.values().any(|state| *state == State::Starting);
+    let is_tried = |instance: &Copy<'_>| instance.states.values().any(|state| *state == State::Starting);
     match is_retried(problem, group, node) {
         true if group.on(node).is_some_and(is_tried) => 2,
         true => 3,
@@ -118,85 +118,85 @@ fn failures(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> i64 {
     }
 }
 
-/// What a node is worth to a group: what the file says of the node, and who is there.
-pub(super) fn score(room: &Room<'_>, ix: GroupIx, node: NodeIx) -> i64 {
-    let (problem, group) = (room.problem, &room.problem.groups[ix]);
+/// A node's total score for a group: the configured score, stickiness, and affinities to other groups.
+pub(super) fn score(pass: &Room<'_>, ix: GroupIx, node: NodeIx) -> i64 {
+    let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let mut score = i64::from(problem.worth(group, node));
-    if room.is_here(ix, node) {
+    if pass.is_here(ix, node) {
         score += i64::from(group.spec.policy.stickiness);
     }
-    score += followers(room, ix, node);
-    for (aim, more, place) in &group.near {
-        let same = |at: super::Chosen| room.is_same(at.node, node, *place) && (at.primary || !aim.primary);
-        // One that chooses later, and may be drawn away itself, is no place to go by: two that look at
-        // each other would go after each other for ever.
-        let is_known = room.is_settled(aim.group) || !problem.groups[aim.group].mobile;
-        if aim.group != ix && is_known && room.at(aim.group).any(same) {
+    score += followers(pass, ix, node);
+    for (target, more, place) in &group.near {
+        let same = |at: super::Chosen| pass.is_same(at.node, node, *place) && (at.primary || !target.primary);
+        // Ignore a group that is placed later and may itself fail back: two groups with affinities to each other would
+        // otherwise chase each other indefinitely.
+        let is_known = pass.is_settled(target.group) || !problem.groups[target.group].mobile;
+        if target.group != ix && is_known && pass.at(target.group).any(same) {
             score += i64::from(*more);
         }
     }
     score
 }
 
-/// What a node is worth to those that run only where a group runs: they have no other say in where that is.
-pub(super) fn followers(room: &Room<'_>, ix: GroupIx, node: NodeIx) -> i64 {
-    let followers = room.problem.groups[ix].carried.iter();
-    let have_a_say =
-        followers.filter(|other| has_a_say(room, **other)).map(|other| &room.problem.groups[*other]);
-    let could_be = have_a_say.filter(|other| room.problem.unfit(other, node).is_none());
-    could_be.map(|other| i64::from(room.problem.worth(other, node))).sum()
+/// The sum of the node's scores for the colocated groups, which have no other way to influence their placement.
+pub(super) fn followers(pass: &Room<'_>, ix: GroupIx, node: NodeIx) -> i64 {
+    let colocated = pass.problem.groups[ix].carried.iter();
+    let influencing =
+        colocated.filter(|other| has_a_say(pass, **other)).map(|other| &pass.problem.groups[*other]);
+    let eligible = influencing.filter(|other| pass.problem.unfit(other, node).is_none());
+    eligible.map(|other| i64::from(pass.problem.worth(other, node))).sum()
 }
 
-/// Whether anything is done for a group that runs only where another one does.
-fn has_a_say(room: &Room<'_>, other: GroupIx) -> bool {
-    room.problem.groups[other].frozen.is_none() && super::offline(room, other).is_none()
+/// Whether a colocated group influences the placement: it is neither frozen nor required to be offline.
+fn has_a_say(pass: &Room<'_>, other: GroupIx) -> bool {
+    pass.problem.groups[other].frozen.is_none() && super::offline(pass, other).is_none()
 }
 
-/// So many of those that run only where a group runs are weighed: as many as fit into a number. More of
-/// them were not seen, and what is beyond is placed as well, only without a say.
+/// Maximum number of colocated groups that are considered: as many as fit into the bit mask. More have not been
+/// observed; further groups are still placed, but do not affect this criterion.
 const CARRIED_MAX: usize = 62;
 
-/// Which of those that run only where a group runs could be on a node with it: a bit for each, the most
-/// important first.
-pub(super) fn carries(room: &Room<'_>, ix: GroupIx, node: NodeIx) -> u64 {
-    let problem = room.problem;
-    let mut carried: Vec<GroupIx> = problem.groups[ix].carried.clone();
-    if carried.is_empty() {
+/// A bit mask of the colocated groups that could run on the node together with this group. The group with the highest
+/// priority has the most significant bit.
+pub(super) fn carries(pass: &Room<'_>, ix: GroupIx, node: NodeIx) -> u64 {
+    let problem = pass.problem;
+    let mut colocated: Vec<GroupIx> = problem.groups[ix].carried.clone();
+    if colocated.is_empty() {
         return 0;
     }
-    carried.sort_by_key(|other| (std::cmp::Reverse(problem.groups[*other].spec.policy.priority), *other));
+    colocated.sort_by_key(|other| (std::cmp::Reverse(problem.groups[*other].spec.policy.priority), *other));
     let mut needed: Vec<(usize, u64)> = problem.groups[ix].uses.clone();
     let mut mask = 0;
-    for (bit, other) in carried.into_iter().take(CARRIED_MAX).enumerate() {
-        if could_follow(room, ix, other, node) && fits(room, ix, node, other, &mut needed) {
+    for (bit, other) in colocated.into_iter().take(CARRIED_MAX).enumerate() {
+        if could_follow(pass, ix, other, node) && fits(pass, ix, node, other, &mut needed) {
             mask |= 1 << (CARRIED_MAX - bit);
         }
     }
     mask
 }
 
-fn could_follow(room: &Room<'_>, ix: GroupIx, other: GroupIx, node: NodeIx) -> bool {
-    let (problem, follower) = (room.problem, &room.problem.groups[other]);
-    if !has_a_say(room, other) {
+fn could_follow(pass: &Room<'_>, ix: GroupIx, other: GroupIx, node: NodeIx) -> bool {
+    let (problem, colocated) = (pass.problem, &pass.problem.groups[other]);
+    if !has_a_say(pass, other) {
         return false;
     }
-    let elsewhere = |aim: &&crate::problem::Aim| aim.group != ix;
-    let is_possible = |aim: &crate::problem::Aim| match room.is_settled(aim.group) {
-        true => room.has(*aim, node),
-        false => bars::fixed(problem, aim.group, node, room.is_here(aim.group, node)).is_none(),
+    let elsewhere = |target: &&crate::problem::Aim| target.group != ix;
+    let is_possible = |target: &crate::problem::Aim| match pass.is_settled(target.group) {
+        true => pass.has(*target, node),
+        false => bars::fixed(problem, target.group, node, pass.is_here(target.group, node)).is_none(),
     };
     let apart = |(third, place): &(GroupIx, Place)| {
-        room.is_settled(*third) && room.shares(*third, node, *place) == bars::Presence::Fixed
+        pass.is_settled(*third) && pass.shares(*third, node, *place) == bars::Presence::Fixed
     };
-    bars::fixed(problem, other, node, room.is_here(other, node)).is_none()
-        && follower.runs_with.iter().filter(elsewhere).all(is_possible)
-        && !follower.apart.iter().any(apart)
+    bars::fixed(problem, other, node, pass.is_here(other, node)).is_none()
+        && colocated.runs_with.iter().filter(elsewhere).all(is_possible)
+        && !colocated.apart.iter().any(apart)
 }
 
-/// Whether there is room for one more of those that follow, beside those before it, of which the needs
-/// were added up.
-fn fits(room: &Room<'_>, ix: GroupIx, node: NodeIx, other: GroupIx, needed: &mut Vec<(usize, u64)>) -> bool {
-    let problem = room.problem;
+/// Whether the node has capacity for the colocated group `other` in addition to `needed`. If so, adds that group's
+/// usage to `needed`.
+fn fits(pass: &Room<'_>, ix: GroupIx, node: NodeIx, other: GroupIx, needed: &mut Vec<(usize, u64)>) -> bool {
+    let problem = pass.problem;
     let group = &problem.groups[other];
     let mut sum = needed.clone();
     for (measure, amount) in &group.uses {
@@ -205,15 +205,15 @@ fn fits(room: &Room<'_>, ix: GroupIx, node: NodeIx, other: GroupIx, needed: &mut
             None => sum.push((*measure, *amount)),
         }
         let all = sum.iter().find(|(of, _)| of == measure).map_or(0, |(_, all)| *all);
-        let (fixed, _) = room.used(node, *measure, group.priority);
-        // Those that follow, and are there already, count among those that stay; they are added up here.
+        let (fixed, _) = pass.used(node, *measure, group.priority);
+        // Colocated groups that are already on the node are included in the used amount; do not count them twice.
         let counted = problem.groups[ix]
             .carried
             .iter()
-            .filter(|one| room.is_pending(**one, node) && problem.groups[**one].priority >= group.priority);
-        let uses = |one: &GroupIx| problem.groups[*one].uses.iter().find(|(of, _)| of == measure);
+            .filter(|colocated| pass.is_pending(**colocated, node) && problem.groups[**colocated].priority >= group.priority);
+        let uses = |colocated: &GroupIx| problem.groups[*colocated].uses.iter().find(|(of, _)| of == measure);
         let own: u64 = counted.filter_map(uses).map(|(_, amount)| *amount).sum();
-        let capacity = room.problem.nodes[node].capacity[*measure];
+        let capacity = pass.problem.nodes[node].capacity[*measure];
         if capacity.is_some_and(|capacity| fixed.saturating_sub(own).saturating_add(all) > capacity) {
             return false;
         }
@@ -222,19 +222,19 @@ fn fits(room: &Room<'_>, ix: GroupIx, node: NodeIx, other: GroupIx, needed: &mut
     true
 }
 
-/// The mask of [`carries`] where everybody can follow.
+/// The value of [`colocation_mask`] if every colocated group can run on the node.
 pub(super) fn carries_all(problem: &Problem<'_>, ix: GroupIx) -> u64 {
     let count = problem.groups[ix].carried.len().min(CARRIED_MAX);
     (0..count).fold(0, |mask, bit| mask | 1 << (CARRIED_MAX - bit))
 }
 
-/// The largest part, in thousandths, that would be used of what a group uses.
-fn share(room: &Room<'_>, ix: GroupIx, node: NodeIx) -> i64 {
-    let group = &room.problem.groups[ix];
+/// The highest utilization, in thousandths, that any capacity used by the group would reach on the node.
+fn share(pass: &Room<'_>, ix: GroupIx, node: NodeIx) -> i64 {
+    let group = &pass.problem.groups[ix];
     let part = |(measure, needed): &(usize, u64)| {
-        let capacity = room.problem.nodes[node].capacity[*measure]?;
-        let (fixed, yields) = room.used(node, *measure, group.priority);
-        let used = u128::from(fixed) + u128::from(yields) + u128::from(*needed);
+        let capacity = pass.problem.nodes[node].capacity[*measure]?;
+        let (fixed, displaceable) = pass.used(node, *measure, group.priority);
+        let used = u128::from(fixed) + u128::from(displaceable) + u128::from(*needed);
         i64::try_from(used * 1000 / u128::from(capacity.max(1))).ok()
     };
     group.uses.iter().filter_map(part).max().unwrap_or(0)

@@ -1,8 +1,8 @@
-//! Chooses the copies of a group that are primary.
+//! Chooses the primaries among the instances of a clone.
 //!
-//! Only a copy that runs, and has said how well it would do, can become primary: a copy that starts says
-//! so when it is up, and the next plan promotes it. A primary that nothing speaks against is kept, and so is
-//! one that is just becoming it: what copies say of themselves changes while one of them is promoted.
+//! Only a running instance that has reported a promotion score can be promoted. A starting instance reports its score
+//! once it is up, and the next plan promotes it. An eligible primary is kept, and so is an instance whose promotion is
+//! in progress, because the reported scores change during a promotion.
 
 use super::keys;
 use super::room::Room;
@@ -12,49 +12,49 @@ use crate::problem::is_well;
 use crate::view::{State, Takeover};
 use model::desired::{OnFail, Place};
 
-/// Marks those that are to be primary.
-pub(super) fn choose(room: &Room<'_>, ix: GroupIx, places: &mut [Chosen]) {
-    let (problem, group) = (room.problem, &room.problem.groups[ix]);
+/// Marks the chosen nodes whose instances are to be primaries.
+pub(super) fn choose(pass: &Room<'_>, ix: GroupIx, places: &mut [Chosen]) {
+    let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let wanted = group.clones.map_or(0, |clones| clones.primaries as usize);
-    // A primary that was lost, and may go on, is still one of them.
-    let lost = group.copies.iter().filter(|copy| {
-        let gone = !bars::is_there(problem.nodes[copy.node].standing);
-        gone && copy.view.may_be_primary() && matches!(copy.view.takeover, Takeover::Never(_))
+    // A lost primary that may still be running counts toward the limit.
+    let lost = group.copies.iter().filter(|instance| {
+        let gone = !bars::is_there(problem.nodes[instance.node].standing);
+        gone && instance.view.may_be_primary() && matches!(instance.view.takeover, Takeover::Never(_))
     });
     let wanted = wanted.saturating_sub(lost.count());
     if wanted == 0 {
         return;
     }
-    let mut able: Vec<_> = places
+    let mut candidates: Vec<_> = places
         .iter()
         .enumerate()
-        .filter_map(|(place, at)| {
-            let copy = group.on(at.node)?;
+        .filter_map(|(index, at)| {
+            let instance = group.on(at.node)?;
             let is_well = |(resource, state): (_, &_)| is_well(problem, group, resource, at.node, *state);
-            let runs = copy.states.iter().all(is_well);
-            let gives_up = copy.states.iter().any(|(resource, state)| {
+            let runs = instance.states.iter().all(is_well);
+            let must_demote = instance.states.iter().any(|(resource, state)| {
                 *state == State::Failed && group.resource(resource).policy.on_fail == OnFail::Demote
             });
-            let says = copy.view.promotion.filter(|score| *score >= 0).or(copy.view.primary.then_some(0))?;
-            let worth =
-                problem.primary_worth(group, at.node).filter(|_| runs || (copy.view.primary && !gives_up))?;
-            // Whoever chose before, and is never with the primary, keeps it away.
-            let taken = |(other, place): &(GroupIx, Place)| {
-                room.shares(*other, at.node, *place) == bars::Presence::Fixed
+            let reported = instance.view.promotion.filter(|score| *score >= 0).or(instance.view.primary.then_some(0))?;
+            let configured =
+                problem.primary_worth(group, at.node).filter(|_| runs || (instance.view.primary && !must_demote))?;
+            // A `never_with` group that was placed earlier excludes the node for the primary.
+            let conflicts = |(other, scope): &(GroupIx, Place)| {
+                pass.shares(*other, at.node, *scope) == bars::Presence::Fixed
             };
-            if group.primary_apart.iter().any(taken) {
+            if group.primary_apart.iter().any(conflicts) {
                 return None;
             }
-            let is_one = copy.view.may_be_primary();
-            let is_kept = is_one && !group.mobile && room.asked(ix).is_none();
-            let asked = room.asked(ix) == Some(at.node);
-            let score = i64::from(says) + i64::from(worth) + keys::followers(room, ix, at.node);
-            let carries = keys::carries(room, ix, at.node);
-            Some(((!carries, !asked, !is_kept, -score, !is_one, at.node), place))
+            let has_role = instance.view.may_be_primary();
+            let is_kept = has_role && !group.mobile && pass.asked(ix).is_none();
+            let is_requested = pass.asked(ix) == Some(at.node);
+            let score = i64::from(reported) + i64::from(configured) + keys::followers(pass, ix, at.node);
+            let mask = keys::carries(pass, ix, at.node);
+            Some(((!mask, !is_requested, !is_kept, -score, !has_role, at.node), index))
         })
         .collect();
-    able.sort_unstable();
-    for (_, place) in able.into_iter().take(wanted) {
-        places[place].primary = true;
+    candidates.sort_unstable();
+    for (_, index) in candidates.into_iter().take(wanted) {
+        places[index].primary = true;
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the groups for which no node is ready; they are tried where least is wrong.
+//! Finds the groups for which no node is ready. They are started on a best-effort basis on the least affected node.
 
 use super::bars::{self, Bar};
 use crate::ids::GroupIx;
@@ -6,12 +6,12 @@ use crate::problem::Problem;
 use crate::view::Degree;
 use model::desired::WhenNoneReady;
 
-/// Notes it for each group. Whether a ready node has room, or runs what a group must be with, is another question:
-/// a group waits for a node that is ready and full, and is not put where it was never validated.
+/// Sets `none_ready` on those groups. Capacity and colocation are deliberately ignored: a group waits for a node that
+/// is ready but full, and is not placed on a node that was never validated.
 pub(crate) fn mark(problem: &mut Problem<'_>, policy: WhenNoneReady) {
-    let is_doubtful = |degree: &Degree| *degree == Degree::NotReady;
-    let any = problem.nodes.iter().any(|(_, node)| node.not_ready.iter().any(|it| is_doubtful(&it.degree)));
-    if policy == WhenNoneReady::Stay || !any {
+    let is_unvalidated = |degree: &Degree| *degree == Degree::NotReady;
+    let has_unvalidated = problem.nodes.iter().any(|(_, node)| node.not_ready.iter().any(|entry| is_unvalidated(&entry.degree)));
+    if policy == WhenNoneReady::Stay || !has_unvalidated {
         return;
     }
     let groups: Vec<GroupIx> = problem.groups.iter().map(|(ix, _)| ix).collect();
@@ -21,20 +21,20 @@ pub(crate) fn mark(problem: &mut Problem<'_>, policy: WhenNoneReady) {
     }
 }
 
-/// As if it were nowhere: what is asked is where it could be started, and the answer must not change because a plan
-/// is carried out.
+/// Evaluates the group as if it ran nowhere: the question is where it could be started, and the result must not change
+/// when a plan is executed.
 fn is_none_ready(problem: &Problem<'_>, ix: GroupIx) -> bool {
-    let bars = problem
+    let exclusions = problem
         .nodes
         .places()
         .map(|node| (bars::fixed(problem, ix, node, false), bars::degree(problem, ix, node, false)));
-    let mut could = false;
-    for (bar, degree) in bars {
-        match bar {
+    let mut has_fallback = false;
+    for (exclusion, degree) in exclusions {
+        match exclusion {
             None => return false,
-            Some(Bar::NotReady(..)) => could |= degree == Some(Degree::NotReady),
+            Some(Bar::NotReady(..)) => has_fallback |= degree == Some(Degree::NotReady),
             Some(_) => {}
         }
     }
-    could
+    has_fallback
 }

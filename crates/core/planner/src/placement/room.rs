@@ -1,5 +1,5 @@
-//! The places taken so far: by groups that have chosen, and by groups that are where they were and have yet to
-//! choose.
+//! The state of a placement pass: the nodes and capacity taken by groups that have been placed, and by groups that
+//! are still on their current nodes and await their turn.
 
 use super::bars::{self, Presence};
 use super::{Bar, Choice, Chosen, single};
@@ -11,26 +11,26 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The state of one pass.
 pub(super) struct Room<'p> {
     pub(super) problem: &'p Problem<'p>,
-    /// For this group every node is weighed.
+    /// The group for which every node is evaluated.
     pub(super) focus: Option<GroupIx>,
     current: &'p IndexVec<GroupIx, Vec<Chosen>>,
-    /// What is current is what really runs, rather than what a pass before decided.
+    /// `current` is the observed state, not the result of an earlier pass.
     is_real: bool,
     choices: IndexVec<GroupIx, Option<Choice>>,
-    /// Who has begun to choose. Until then a group stays where it is, unless somebody more important
-    /// needs the room,
+    /// Whether the group's turn has begun. Until then it counts on its current node, unless a higher-priority group
+    /// displaces it or it is in `departures`.
     has_begun: IndexVec<GroupIx, bool>,
-    /// or it cannot, or was asked away.
+    /// The current placements that will be vacated: the group must stop, is excluded, or has a move request.
     leaves: BTreeSet<(GroupIx, NodeIx)>,
-    /// What those use that stay and have yet to choose, of each measure, by priority.
+    /// The capacity used by groups that stay and await their turn, per node, measure and priority.
     pending_uses: IndexVec<NodeIx, Vec<BTreeMap<i32, u128>>>,
     used: IndexVec<NodeIx, Vec<u64>>,
-    /// How many have chosen a node, or stay there.
+    /// The number of groups that are placed on each node, or stay there.
     count: IndexVec<NodeIx, usize>,
     left: BTreeMap<GroupIx, (NodeIx, Bar)>,
-    /// Those that chose, run nowhere, and so could as well choose differently, in the order of choosing.
+    /// Placed groups that must start anyway and can therefore be reassigned, in placement order.
     pub(super) free: Vec<GroupIx>,
-    /// How much searching is left for this pass: so many nodes may be weighed.
+    /// The number of node evaluations that searches may still use in this pass.
     pub(super) weighings: u32,
 }
 
@@ -41,7 +41,7 @@ impl<'p> Room<'p> {
         is_real: bool,
         focus: Option<GroupIx>,
     ) -> Self {
-        let mut room = Self {
+        let mut pass = Self {
             problem,
             focus,
             current,
@@ -60,24 +60,24 @@ impl<'p> Room<'p> {
             weighings: super::search::WEIGHINGS_MAX,
         };
         for (ix, group) in problem.groups.iter() {
-            let is_to_stop = group.view.wanted_offline || crate::problem::stopped_by(group).is_some();
+            let must_stop = group.view.wanted_offline || crate::problem::stopped_by(group).is_some();
             for at in &current[ix] {
-                let asked_away = room.wish(ix).is_some_and(|asked| {
+                let is_moving_away = pass.wish(ix).is_some_and(|asked| {
                     asked != at.node && bars::fixed(problem, ix, asked, false).is_none()
                 });
-                let bar = bars::fixed(problem, ix, at.node, true).filter(|_| !is_to_stop);
-                if is_to_stop || asked_away || bar.is_some() {
-                    room.leaves.insert((ix, at.node));
+                let exclusion = bars::fixed(problem, ix, at.node, true).filter(|_| !must_stop);
+                if must_stop || is_moving_away || exclusion.is_some() {
+                    pass.leaves.insert((ix, at.node));
                 } else {
-                    room.stays(ix, at.node);
+                    pass.stays(ix, at.node);
                 }
-                room.left.extend(bar.map(|bar| (ix, (at.node, bar))));
+                pass.left.extend(exclusion.map(|exclusion| (ix, (at.node, exclusion))));
             }
         }
-        room
+        pass
     }
 
-    /// It stays where it is, for now.
+    /// Counts a group on its current node until its turn.
     fn stays(&mut self, group: GroupIx, node: NodeIx) {
         self.count[node] += 1;
         let priority = self.problem.groups[group].priority;
@@ -86,49 +86,48 @@ impl<'p> Room<'p> {
         }
     }
 
-    /// Where a group is now.
+    /// The current nodes of a group.
     pub(super) fn current(&self, group: GroupIx) -> &'p [Chosen] {
         &self.current[group]
     }
 
-    /// Every node that has anything of a group, also where there should be only one. What a lost node has
-    /// is its own until somebody else has it.
+    /// Every node on which a group is present, even if it should have only one; may repeat nodes. A lost node keeps
+    /// its instance until the group is placed elsewhere.
     pub(super) fn here(&self, group: GroupIx) -> impl Iterator<Item = NodeIx> {
-        let is_left = move |node: NodeIx| {
+        let is_on_lost_node = move |node: NodeIx| {
             self.current[group].is_empty() && !bars::is_there(self.problem.nodes[node].standing)
         };
-        let copies = self.problem.groups[group].copies.iter().filter(|copy| copy.is_here());
-        let nodes = copies.map(|copy| copy.node).filter(move |node| self.is_real || is_left(*node));
+        let instances = self.problem.groups[group].copies.iter().filter(|instance| instance.is_here());
+        let nodes = instances.map(|instance| instance.node).filter(move |node| self.is_real || is_on_lost_node(*node));
         self.current[group].iter().map(|at| at.node).chain(nodes)
     }
 
-    /// Where the administrator asked for a group to be, and where it can be: who asks for more asks for
-    /// nothing.
+    /// The target of a pending `group move`; `None` if there is none or the group cannot run there.
     pub(super) fn asked(&self, group: GroupIx) -> Option<NodeIx> {
         self.wish(group).filter(|asked| single::can_be(self, group, *asked).is_ok())
     }
 
-    /// Where the administrator asked for a group to be. That is forgotten as soon as it is anywhere else.
+    /// The target of a pending `group move`. The request is dropped once a pass has placed the group elsewhere.
     fn wish(&self, group: GroupIx) -> Option<NodeIx> {
         self.problem.groups[group].asked.filter(|asked| self.is_real || self.is_here(group, *asked))
     }
 
-    /// Whether a group runs well on a node: what a pass before decided is taken to have worked.
+    /// Whether a group is healthy on a node. The decisions of an earlier pass are assumed to have succeeded.
     pub(super) fn runs(&self, group: GroupIx, node: NodeIx) -> bool {
-        let of = &self.problem.groups[group];
-        let is_well = |(resource, state): (_, &_)| is_well(self.problem, of, resource, node, *state);
+        let entry = &self.problem.groups[group];
+        let is_well = |(resource, state): (_, &_)| is_well(self.problem, entry, resource, node, *state);
         match self.is_real {
-            true => of.on(node).is_some_and(|copy| copy.states.iter().all(is_well)),
+            true => entry.on(node).is_some_and(|instance| instance.states.iter().all(is_well)),
             false => self.is_here(group, node),
         }
     }
 
-    /// Whether a group stays on a node, and has yet to choose.
+    /// Whether a group stays on a node and awaits its turn.
     pub(super) fn is_pending(&self, group: GroupIx, node: NodeIx) -> bool {
         !self.has_begun[group] && self.is_here(group, node) && !self.is_leaving(group, node)
     }
 
-    /// Whether a group cannot stay on the node where it is, or was asked away.
+    /// Whether a group must vacate its current node, or has a request to move away from it.
     pub(super) fn is_leaving(&self, group: GroupIx, node: NodeIx) -> bool {
         self.leaves.contains(&(group, node))
     }
@@ -137,12 +136,12 @@ impl<'p> Room<'p> {
         self.current[group].iter().any(|at| at.node == node)
     }
 
-    /// What was chosen for a group; only for one that has chosen.
+    /// The decision for a group. Panics if the group has not been placed yet.
     pub(super) fn choice(&self, group: GroupIx) -> &Choice {
-        self.choices[group].as_ref().expect("it has chosen")
+        self.choices[group].as_ref().expect("the group has been placed")
     }
 
-    /// It is about to choose: where it is, it does not count any more.
+    /// Begins a group's turn: it no longer counts on its current nodes.
     pub(super) fn take_up(&mut self, group: GroupIx) {
         self.has_begun[group] = true;
         let priority = self.problem.groups[group].priority;
@@ -156,7 +155,7 @@ impl<'p> Room<'p> {
         }
     }
 
-    /// It has chosen.
+    /// Records the decision for a group and reserves its capacity.
     pub(super) fn settle(&mut self, group: GroupIx, choice: Choice) {
         for at in &choice.places {
             self.count[at.node] += 1;
@@ -167,7 +166,7 @@ impl<'p> Room<'p> {
         self.choices[group] = Some(choice);
     }
 
-    /// It chooses again.
+    /// Withdraws the decision for a group and frees its capacity.
     pub(super) fn unsettle(&mut self, group: GroupIx) -> Option<Choice> {
         let choice = self.choices[group].take()?;
         for at in &choice.places {
@@ -183,12 +182,12 @@ impl<'p> Room<'p> {
         self.choices[group].is_some()
     }
 
-    /// It cannot stay where it is.
-    pub(super) fn leaves(&mut self, group: GroupIx, node: NodeIx, bar: Bar) {
-        self.left.insert(group, (node, bar));
+    /// Records the constraint that forces a group off its current node.
+    pub(super) fn leaves(&mut self, group: GroupIx, node: NodeIx, exclusion: Bar) {
+        self.left.insert(group, (node, exclusion));
     }
 
-    /// Where a group is, as far as that is known: where it chose to be, else where it stays.
+    /// The nodes of a group as far as they are known: the chosen ones, or before its turn those on which it stays.
     pub(super) fn at(&self, group: GroupIx) -> impl Iterator<Item = Chosen> + '_ {
         let (chosen, stays): (&[Chosen], &[Chosen]) = match &self.choices[group] {
             Some(choice) => (&choice.places, &[]),
@@ -198,32 +197,32 @@ impl<'p> Room<'p> {
         chosen.iter().chain(stays.iter().filter(move |at| !self.is_leaving(group, at.node))).copied()
     }
 
-    /// Whether what is aimed at is on a node.
-    pub(super) fn has(&self, aim: Aim, node: NodeIx) -> bool {
-        self.at(aim.group).any(|at| at.node == node && (at.primary || !aim.primary))
+    /// Whether the target group, or its primary, is on a node.
+    pub(super) fn has(&self, target: Aim, node: NodeIx) -> bool {
+        self.at(target.group).any(|at| at.node == node && (at.primary || !target.primary))
     }
 
-    /// Where what is aimed at will be online.
-    fn serving(&self, aim: Aim) -> impl Iterator<Item = NodeIx> + '_ {
-        let group = &self.problem.groups[aim.group];
+    /// The nodes on which the target will be online.
+    fn serving(&self, target: Aim) -> impl Iterator<Item = NodeIx> + '_ {
+        let group = &self.problem.groups[target.group];
         let serves = move |at: &Chosen| {
-            group.frozen.is_none() || group.on(at.node).is_some_and(|copy| group.frozen_serves(copy))
+            group.frozen.is_none() || group.on(at.node).is_some_and(|instance| group.frozen_serves(instance))
         };
-        self.at(aim.group).filter(move |at| at.primary || !aim.primary).filter(serves).map(|at| at.node)
+        self.at(target.group).filter(move |at| at.primary || !target.primary).filter(serves).map(|at| at.node)
     }
 
-    /// Whether what is aimed at will be online on a node.
-    pub(super) fn will_serve_on(&self, aim: Aim, node: NodeIx) -> bool {
-        self.serving(aim).any(|on| on == node)
+    /// Whether the target will be online on a node.
+    pub(super) fn will_serve_on(&self, target: Aim, node: NodeIx) -> bool {
+        self.serving(target).any(|on| on == node)
     }
 
-    /// Whether as much of what is aimed at will be online as others need.
-    pub(super) fn will_serve(&self, aim: Aim) -> bool {
-        let needed = self.problem.groups[aim.group].clones.map_or(1, |clones| clones.min.max(1));
-        self.serving(aim).count() >= if aim.primary { 1 } else { needed as usize }
+    /// Whether the target will have as many online instances as its dependents require.
+    pub(super) fn will_serve(&self, target: Aim) -> bool {
+        let needed = self.problem.groups[target.group].clones.map_or(1, |clones| clones.min.max(1));
+        self.serving(target).count() >= if target.primary { 1 } else { needed as usize }
     }
 
-    /// How another group is at a node, or in its failure domain.
+    /// The presence of another group on a node, or in its failure domain.
     pub(super) fn shares(&self, other: GroupIx, node: NodeIx, place: Place) -> Presence {
         match self.at(other).any(|at| self.is_same(at.node, node, place)) {
             true if self.is_settled(other) => Presence::Fixed,
@@ -232,37 +231,37 @@ impl<'p> Room<'p> {
         }
     }
 
-    /// Whether the primary of another group, which chose before, is at a node, or in its failure domain.
+    /// Whether the primary of another group is on a node, or in its failure domain.
     pub(super) fn shares_with_primary(&self, other: GroupIx, node: NodeIx, place: Place) -> bool {
         self.at(other).any(|at| at.primary && self.is_same(at.node, node, place))
     }
 
-    /// Whether two nodes are the same place.
-    pub(super) fn is_same(&self, one: NodeIx, other: NodeIx, place: Place) -> bool {
+    /// Whether two nodes are identical, or in the same failure domain, as selected by `place`.
+    pub(super) fn is_same(&self, first: NodeIx, second: NodeIx, place: Place) -> bool {
         match place {
-            Place::Node => one == other,
-            Place::FailureDomain => self.problem.nodes[one].domain == self.problem.nodes[other].domain,
+            Place::Node => first == second,
+            Place::FailureDomain => self.problem.nodes[first].domain == self.problem.nodes[second].domain,
         }
     }
 
-    /// How much of a measure is used on a node: by those that chose, or stay and are as important; and
-    /// by those that stay and are less important.
+    /// The usage of a measure on a node, in two parts: that of placed groups and of staying groups with at least this
+    /// priority, and that of staying groups with a lower priority, which can be displaced.
     pub(super) fn used(&self, node: NodeIx, measure: usize, priority: i32) -> (u64, u64) {
         let pending = &self.pending_uses[node][measure];
         let fixed: u128 = pending.range(priority..).map(|(_, sum)| sum).sum();
-        let yields: u128 = pending.range(..priority).map(|(_, sum)| sum).sum();
+        let displaceable: u128 = pending.range(..priority).map(|(_, sum)| sum).sum();
         let bounded = |sum: u128| u64::try_from(sum).unwrap_or(u64::MAX);
-        (self.used[node][measure].saturating_add(bounded(fixed)), bounded(yields))
+        (self.used[node][measure].saturating_add(bounded(fixed)), bounded(displaceable))
     }
 
-    /// How many groups are on a node.
+    /// The number of groups on a node.
     pub(super) fn count(&self, node: NodeIx) -> usize {
         self.count[node]
     }
 
-    /// What everybody chose, and why those that could not stay could not.
+    /// Returns all decisions, and the constraints that forced groups off their current nodes.
     pub(super) fn into_choices(self) -> (IndexVec<GroupIx, Choice>, BTreeMap<GroupIx, (NodeIx, Bar)>) {
         let choices = self.choices.into_rows().into_iter();
-        (IndexVec::new(choices.map(|choice| choice.expect("everybody has chosen")).collect()), self.left)
+        (IndexVec::new(choices.map(|choice| choice.expect("every group has been placed")).collect()), self.left)
     }
 }

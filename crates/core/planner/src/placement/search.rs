@@ -1,11 +1,11 @@
-//! Finds room for a group by letting others that are free choose differently.
+//! A backtracking search that finds a node for a group by reassigning other groups.
 //!
-//! Choosing one after the other is not always enough: the small one took the last large place. Those
-//! that chose in this pass, run nowhere yet (so that nothing is interrupted), and stand in the way, choose
-//! again: the last of them first takes its next best node, then the one before it, and so on, until
-//! everybody has a place. So the most important keep what they chose for longest. The search is complete
-//! for the few that are usually concerned, and given up after a bounded number of nodes: in a cluster that
-//! is too small for all, no search can help, and finding that out must not take long.
+//! Greedy placement can fail: a small group may take the last node that fits a large one. The search reassigns groups
+//! that were placed in this pass, must start anyway (so nothing is interrupted), and may be in the way. The last of
+//! them moves to its next best node first, then the one before it, and so on, until every group has a node. So groups
+//! with the highest priority keep their choice longest. The search is complete for the few groups that are usually
+//! involved, and stops after a bounded number of node evaluations: in a cluster that is too small it cannot succeed,
+//! and must fail quickly.
 
 use super::room::Room;
 use super::{Choice, Chosen, PlacementReason, Verdict, keys, single};
@@ -13,45 +13,45 @@ use crate::ids::{GroupIx, NodeIx};
 use model::desired::Place;
 use std::collections::BTreeSet;
 
-/// So many nodes are weighed in all searches of a pass together: some ten milliseconds.
+/// Maximum number of node evaluations for all searches of a pass, on the order of ten milliseconds.
 pub(super) const WEIGHINGS_MAX: u32 = 65_536;
 
-/// And so many in one, so that those that come later have something left: enough for every arrangement
-/// of six groups on four nodes, which is what the planner is held against (`tests/brute_force.rs`).
+/// Maximum number of node evaluations for one search, so that later searches have budget left. It covers every
+/// assignment of six groups to four nodes, the size that `tests/brute_force.rs` verifies.
 const WEIGHINGS_OF_ONE: u32 = WEIGHINGS_MAX / 8;
 
-/// Whether a group that chose a node could as well have chosen another: it has to start anyway, and
-/// nobody follows it.
-pub(super) fn is_free(room: &Room<'_>, ix: GroupIx) -> bool {
-    let group = &room.problem.groups[ix];
-    let starts_anyway = |at: &Chosen| super::bars::fixed(room.problem, ix, at.node, true).is_some();
-    !group.is_clone() && group.carried.is_empty() && room.current(ix).iter().all(starts_anyway)
+/// Whether a placed group can be reassigned at no cost: it must start anyway, is not a clone, and has no colocated
+/// groups.
+pub(super) fn is_free(pass: &Room<'_>, ix: GroupIx) -> bool {
+    let group = &pass.problem.groups[ix];
+    let starts_anyway = |at: &Chosen| super::bars::fixed(pass.problem, ix, at.node, true).is_some();
+    !group.is_clone() && group.carried.is_empty() && pass.current(ix).iter().all(starts_anyway)
 }
 
-/// Tries to find an arrangement in which a group that found no place has one.
-pub(super) fn make_room(room: &mut Room<'_>, ix: GroupIx) {
-    if room.problem.groups[ix].is_clone() {
+/// Searches for an assignment that gives a node to a group that got none.
+pub(super) fn make_room(pass: &mut Room<'_>, ix: GroupIx) {
+    if pass.problem.groups[ix].is_clone() {
         return;
     }
-    let budget = room.weighings.min(WEIGHINGS_OF_ONE);
-    let mut search = Search { room, left: budget };
+    let budget = pass.weighings.min(WEIGHINGS_OF_ONE);
+    let mut search = Search { room: pass, left: budget };
     search.run(ix);
     let used = budget - search.left;
-    room.weighings -= used;
+    pass.weighings -= used;
 }
 
 struct Search<'s, 'p> {
     room: &'s mut Room<'p>,
-    /// So many nodes may still be weighed.
+    /// The number of node evaluations that remain.
     left: u32,
 }
 
-/// A group that may choose again.
+/// One level of the search: a group that may be reassigned.
 struct Level {
     group: GroupIx,
-    /// What it had chosen, once it has been tried elsewhere.
+    /// The group's original decision, saved when the search first withdraws it.
     was: Option<Choice>,
-    /// Where it has not been tried yet, the best last.
+    /// The nodes that have not been tried yet, with the best one last.
     open: Vec<NodeIx>,
 }
 
@@ -74,8 +74,7 @@ impl Search<'_, '_> {
         }
     }
 
-    /// Those that are free to be elsewhere, and could be in a group's way or in the way of those, in the
-    /// order of choosing.
+    /// The reassignable groups that may block this group, directly or transitively, in placement order.
     fn concerned(&mut self, ix: GroupIx) -> Vec<GroupIx> {
         let mut nodes = self.reach(ix);
         let mut found: BTreeSet<GroupIx> = BTreeSet::new();
@@ -89,7 +88,7 @@ impl Search<'_, '_> {
             far = rest;
             found.extend(&near);
             for other in &near {
-                // Who could be anywhere reaches no more.
+                // Once all nodes are included, the set cannot grow.
                 if nodes.len() < self.room.problem.nodes.len() {
                     nodes.extend(self.reach(*other));
                 }
@@ -100,7 +99,7 @@ impl Search<'_, '_> {
         }
     }
 
-    /// Where a group could be, whoever is there, and where others could be in its way.
+    /// The nodes that pass the group's static constraints, and the nodes from which another group could exclude them.
     fn reach(&mut self, ix: GroupIx) -> BTreeSet<NodeIx> {
         let problem = self.room.problem;
         if !self.weigh_all() {
@@ -109,13 +108,13 @@ impl Search<'_, '_> {
         let nodes = || problem.nodes.places();
         let own: Vec<NodeIx> =
             nodes().filter(|node| super::bars::fixed(problem, ix, *node, false).is_none()).collect();
-        // Who is kept away from a whole domain is kept away by whoever is anywhere in it.
+        // With `never_with` by failure domain, a group on any node of the domain excludes the whole domain.
         let by_domain = problem.groups[ix].apart.iter().any(|(_, place)| *place == Place::FailureDomain);
-        let near = |node: &NodeIx| own.iter().any(|one| self.room.is_same(*one, *node, Place::FailureDomain));
+        let near = |node: &NodeIx| own.iter().any(|eligible| self.room.is_same(*eligible, *node, Place::FailureDomain));
         if by_domain { nodes().filter(near).collect() } else { own.into_iter().collect() }
     }
 
-    /// Counts that all nodes are weighed once more, if that is still allowed.
+    /// Charges one evaluation of all nodes to the budget. Returns `false` if the budget is exhausted.
     fn weigh_all(&mut self) -> bool {
         let nodes = u32::try_from(self.room.problem.nodes.len()).unwrap_or(u32::MAX);
         let left = self.left.checked_sub(nodes);
@@ -123,17 +122,17 @@ impl Search<'_, '_> {
         left.is_some()
     }
 
-    /// Lets these choose again, from the last on, until all have a place; whether they do.
+    /// Backtracks from the last level until every group has a node. Returns whether it succeeded.
     fn arrange(&mut self, levels: &mut [Level]) -> bool {
         let last = levels.len() - 1;
         let mut depth = last;
-        let mut is_back = true;
+        let mut is_backtracking = true;
         loop {
-            // All before this one have a place; it, and all after it, have none.
+            // Invariant: all earlier levels have a node. This level and all later ones are unassigned.
             let level = &mut levels[depth];
             let was = self.room.unsettle(level.group);
-            let is_first_time = is_back && level.was.is_none();
-            if is_first_time || !is_back {
+            let is_first_time = is_backtracking && level.was.is_none();
+            if is_first_time || !is_backtracking {
                 if !self.weigh_all() {
                     return false;
                 }
@@ -154,42 +153,42 @@ impl Search<'_, '_> {
                     if depth == last {
                         return true;
                     }
-                    (depth, is_back) = (depth + 1, false);
+                    (depth, is_backtracking) = (depth + 1, false);
                 }
                 None if depth == 0 => return false,
-                None => (depth, is_back) = (depth - 1, true),
+                None => (depth, is_backtracking) = (depth - 1, true),
             }
         }
     }
 
-    /// The choice of a node, with what became of all of them.
+    /// Builds the decision for the assigned node, with a verdict on every node.
     fn chosen(&self, ix: GroupIx, node: NodeIx) -> Choice {
-        let room = &*self.room;
-        let best = candidates(room, ix).last().copied();
-        let verdict = |other: NodeIx| match single::can_be(room, ix, other) {
+        let pass = &*self.room;
+        let best = candidates(pass, ix).last().copied();
+        let verdict = |other: NodeIx| match single::can_be(pass, ix, other) {
             _ if other == node => Verdict::Chosen,
-            Err(bar) => Verdict::Barred(bar),
-            // It would be better here, and somebody else would find no place.
+            Err(exclusion) => Verdict::Barred(exclusion),
+            // The node ranks higher, but choosing it would leave another group without a node.
             Ok(_) if Some(other) == best => Verdict::Yields,
-            Ok(makes_room) => {
-                let (one, two) =
-                    (keys::key(room, ix, node, makes_room), keys::key(room, ix, other, makes_room));
-                Verdict::Less(one.differs(&two))
+            Ok(displaces) => {
+                let (chosen_key, other_key) =
+                    (keys::key(pass, ix, node, displaces), keys::key(pass, ix, other, displaces));
+                Verdict::Less(chosen_key.differs(&other_key))
             }
         };
-        let weighed = room.problem.nodes.places().map(|other| (other, verdict(other))).collect();
-        Choice { places: vec![Chosen { node, primary: false }], why: PlacementReason::Best, weighed }
+        let verdicts = pass.problem.nodes.places().map(|other| (other, verdict(other))).collect();
+        Choice { places: vec![Chosen { node, primary: false }], why: PlacementReason::Best, weighed: verdicts }
     }
 }
 
-/// The nodes where a group can be now, the best last.
-fn candidates(room: &Room<'_>, ix: GroupIx) -> Vec<NodeIx> {
-    let nodes = room.problem.nodes.places();
-    let able = nodes.filter_map(|node| {
-        let makes_room = single::can_be(room, ix, node).ok()?;
-        Some((keys::key(room, ix, node, makes_room), node))
+/// The nodes that are currently eligible for a group, with the best one last.
+fn candidates(pass: &Room<'_>, ix: GroupIx) -> Vec<NodeIx> {
+    let nodes = pass.problem.nodes.places();
+    let eligible = nodes.filter_map(|node| {
+        let displaces = single::can_be(pass, ix, node).ok()?;
+        Some((keys::key(pass, ix, node, displaces), node))
     });
-    let mut able: Vec<_> = able.collect();
-    able.sort_unstable_by(|one, other| other.cmp(one));
-    able.into_iter().map(|(_, node)| node).collect()
+    let mut eligible: Vec<_> = eligible.collect();
+    eligible.sort_unstable_by(|left, right| right.cmp(left));
+    eligible.into_iter().map(|(_, node)| node).collect()
 }

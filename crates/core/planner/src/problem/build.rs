@@ -1,4 +1,4 @@
-//! Builds the problem: every name of the file and of the view is looked up.
+//! Builds the problem by resolving every name in the configuration and the view.
 
 use super::group::{Aim, Copy, Frozen, Group};
 use super::{Node, Problem, circles, times};
@@ -10,11 +10,11 @@ use model::desired::{
 use model::{GroupName, NodeName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For how long a failover counts where none is permitted, so that the file gives no span: Windows' default.
+/// The failover window if the limit allows none and therefore has no window. This is the default of Windows clusters.
 const FAILOVERS_WITHIN_MS: u64 = 6 * 3_600_000;
 
-/// What it costs to share a place with a group of `anti_affinity`: more than any preference, so that it
-/// happens only where nothing else is left.
+/// The score for sharing a location with an `anti_affinity` group. It outweighs every preference, so the groups share
+/// a location only if there is no alternative.
 const ANTI_AFFINITY: Score = -SCORE_MAX;
 
 static NOTHING_KNOWN: GroupView = GroupView {
@@ -29,10 +29,10 @@ static NOTHING_KNOWN: GroupView = GroupView {
     added: BTreeMap::new(),
 };
 
-/// Names, and where they are.
+/// Lookup tables from names to indices.
 struct Names<'a> {
     nodes: BTreeMap<&'a NodeName, NodeIx>,
-    /// In their order.
+    /// Sorted by name.
     groups: &'a [&'a str],
     measures: &'a [&'a str],
 }
@@ -51,11 +51,11 @@ impl Names<'_> {
     }
 }
 
-/// The problem that a file and a view are.
+/// Builds the problem from a configuration and a view.
 pub(crate) fn build<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
     let mut sorted: Vec<&GroupSpec> = spec.groups.iter().collect();
-    sorted.sort_by(|one, other| one.name.cmp(&other.name));
-    sorted.dedup_by(|one, other| one.name == other.name);
+    sorted.sort_by(|left, right| left.name.cmp(&right.name));
+    sorted.dedup_by(|left, right| left.name == right.name);
     let measures = sorted.iter().flat_map(|group| group.policy.uses.keys());
     let mut measures: Vec<&str> = measures.map(String::as_str).collect();
     measures.sort_unstable();
@@ -75,7 +75,7 @@ pub(crate) fn build<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
         measures: measures.clone(),
         one_at_a_time: Vec::new(),
     };
-    // What is known is in the same order.
+    // The view's groups are sorted by name too, so both lists are merged in one pass.
     let mut known = view.groups.iter().peekable();
     let groups = sorted.iter().map(|group| {
         while known.next_if(|(name, _)| **name < group.name).is_some() {}
@@ -91,39 +91,39 @@ pub(crate) fn build<'a>(spec: &'a ClusterSpec, view: &'a View) -> Problem<'a> {
     problem
 }
 
-/// The members, and after them those that are none any more and still have something: it is taken over
-/// from them as from a node that is down.
+/// The members, followed by former members that still have an instance. The latter count as down, so that their groups
+/// are taken over under the same rules.
 fn nodes<'a>(spec: &'a ClusterSpec, view: &'a View, groups: &[&str], measures: &[&str]) -> Vec<Node<'a>> {
     let of_file: BTreeMap<_, _> = spec.nodes.iter().map(|node| (&node.name, node)).collect();
     let mut domains = BTreeMap::new();
     let node = |node: &'a NodeView| {
-        let said = of_file.get(&node.name);
+        let configured = of_file.get(&node.name);
         let own = format!("node {}", node.name);
-        let domain = said.and_then(|said| said.failure_domain.as_ref());
+        let domain = configured.and_then(|configured| configured.failure_domain.as_ref());
         let domain = domain.map_or(own, |domain| format!("domain {domain}"));
         let next = domains.len();
-        let of_file = said.iter().flat_map(|said| &said.attributes);
+        let of_file = configured.iter().flat_map(|configured| &configured.attributes);
         Node {
             name: &node.name,
             standing: node.standing,
             domain: *domains.entry(domain).or_insert(next),
             attributes: of_file.chain(&node.attributes).map(|(key, value)| (&**key, &**value)).collect(),
-            capacity: measures.iter().map(|key| said?.capacity.get(*key).copied()).collect(),
+            capacity: measures.iter().map(|key| configured?.capacity.get(*key).copied()).collect(),
             not_ready: &node.not_ready,
             emptied_by: None,
         }
     };
     let mut nodes: Vec<Node<'a>> = view.nodes.iter().map(node).collect();
-    // Of a group that the file does not have, nothing is taken over.
+    // Groups that are not in the configuration are never taken over.
     let known = view.groups.iter().filter(|(name, _)| groups.binary_search(&name.as_str()).is_ok());
     let copies = known.flat_map(|(_, group)| &group.copies);
     let members: BTreeSet<&NodeName> = view.nodes.iter().map(|node| &node.name).collect();
     let gone: BTreeSet<&NodeName> =
-        copies.map(|copy| &copy.node).filter(|name| !members.contains(name)).collect();
-    nodes.extend(gone.into_iter().enumerate().map(|(place, name)| Node {
+        copies.map(|instance| &instance.node).filter(|name| !members.contains(name)).collect();
+    nodes.extend(gone.into_iter().enumerate().map(|(offset, name)| Node {
         name,
         standing: Standing::Down,
-        domain: domains.len() + place,
+        domain: domains.len() + offset,
         attributes: BTreeMap::new(),
         capacity: vec![None; measures.len()],
         not_ready: &[],
@@ -149,7 +149,7 @@ fn build_group<'a>(
     let near = policy.near.iter().filter_map(|(to, score)| Some((names.aim(to)?, *score, Place::Node)));
     let avoided = spec.anti_affinity.iter().filter_map(|name| names.group(name));
     let avoided = avoided.map(|group| (Aim { group, primary: false }, ANTI_AFFINITY, policy.apart_by));
-    let alternatives = |any: &AnyOf<Target>| any.names().iter().filter_map(|to| names.aim(to)).collect();
+    let alternatives = |any_of: &AnyOf<Target>| any_of.names().iter().filter_map(|to| names.aim(to)).collect();
     let never_with = |primary: bool| -> Vec<(GroupIx, Place)> {
         let targets = policy.never_with.iter().filter(|to| to.primary == primary);
         targets.filter_map(|to| Some((names.group(&to.group)?, policy.apart_by))).collect()
@@ -177,44 +177,44 @@ fn build_group<'a>(
         copies,
     };
     group.frozen = frozen(problem, &group);
-    if group.copies.iter().any(|copy| is_unknown(problem, copy)) {
-        // What runs there is found out first; nobody is drawn away from where he may be well.
+    if group.copies.iter().any(|instance| is_unknown(problem, instance)) {
+        // Probe first: do not move a group away from a node on which it may be healthy.
         group.mobile = false;
         group.asked = None;
     }
     group
 }
 
-/// Whether a node that is there has a group, and has not said yet what of it runs.
-fn is_unknown(problem: &Problem<'_>, copy: &Copy<'_>) -> bool {
-    let there = crate::placement::is_there(problem.nodes[copy.node].standing);
-    there && copy.is_unknown()
+/// Whether an available node owns the instance and has not yet reported the state of all its resources.
+fn is_unknown(problem: &Problem<'_>, instance: &Copy<'_>) -> bool {
+    let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
+    is_available && instance.is_unknown()
 }
 
 fn copies<'a>(names: &Names<'_>, spec: &GroupSpec, view: &'a GroupView) -> Vec<Copy<'a>> {
-    let copy = |copy: &'a crate::view::CopyView| {
-        let node = *names.nodes.get(&copy.node)?;
-        let state = |one: &ResourceSpec| copy.resources.get(&one.name).copied().unwrap_or(State::Offline);
+    let instance = |instance: &'a crate::view::CopyView| {
+        let node = *names.nodes.get(&instance.node)?;
+        let state = |resource: &ResourceSpec| instance.resources.get(&resource.name).copied().unwrap_or(State::Offline);
         let states: Vec<State> = spec.resources.iter().map(state).collect();
-        // Nobody is a stranger if as many run as there are that are known.
+        // Fast path: there are no orphans if the configured resources account for all that may be running.
         let runs = |states: &mut dyn Iterator<Item = &State>| states.filter(|state| state.may_run()).count();
-        let strangers = match runs(&mut copy.resources.values()) == runs(&mut states.iter()) {
+        let strangers = match runs(&mut instance.resources.values()) == runs(&mut states.iter()) {
             true => Vec::new(),
-            false => strangers(spec, copy),
+            false => strangers(spec, instance),
         };
-        Some(Copy { node, view: copy, states: IndexVec::new(states), strangers })
+        Some(Copy { node, view: instance, states: IndexVec::new(states), strangers })
     };
-    view.copies.iter().filter_map(copy).collect()
+    view.copies.iter().filter_map(instance).collect()
 }
 
-/// What runs, and the file does not know.
-fn strangers<'a>(spec: &GroupSpec, copy: &'a crate::view::CopyView) -> Vec<&'a ResourceName> {
-    let known = |name: &ResourceName| spec.resources.iter().any(|one| one.name == *name);
-    let strange = copy.resources.iter().filter(|(name, state)| state.may_run() && !known(name));
-    strange.map(|(name, _)| name).collect()
+/// The resources that may be running but are no longer in the configuration.
+fn strangers<'a>(spec: &GroupSpec, instance: &'a crate::view::CopyView) -> Vec<&'a ResourceName> {
+    let known = |name: &ResourceName| spec.resources.iter().any(|resource| resource.name == *name);
+    let orphans = instance.resources.iter().filter(|(name, state)| state.may_run() && !known(name));
+    orphans.map(|(name, _)| name).collect()
 }
 
-/// Why nothing may be done with a group, if so.
+/// The reason why the cluster must take no action on a group, if there is one.
 fn frozen(problem: &Problem<'_>, group: &Group<'_>) -> Option<Frozen> {
     if problem.maintenance {
         return Some(Frozen::Cluster);
@@ -225,43 +225,43 @@ fn frozen(problem: &Problem<'_>, group: &Group<'_>) -> Option<Frozen> {
     if group.spec.policy.unmanaged {
         return Some(Frozen::Unmanaged);
     }
-    for copy in &group.copies {
-        // A node that is gone takes with it what could not be stopped, as soon as it may be taken over.
-        let there = crate::placement::is_there(problem.nodes[copy.node].standing);
-        for (ix, state) in copy.states.iter().filter(|_| there) {
+    for instance in &group.copies {
+        // A failed stop on a lost node does not freeze the group: the takeover rules for that node apply instead.
+        let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
+        for (ix, state) in instance.states.iter().filter(|_| is_available) {
             let policy = &group.resource(ix).policy;
             if policy.unmanaged && state.may_run() {
-                return Some(Frozen::UnmanagedResource(ix, copy.node));
+                return Some(Frozen::UnmanagedResource(ix, instance.node));
             }
             match (state, policy.on_fail) {
-                (State::StopFailed, _) => return Some(Frozen::StopFailed(ix, copy.node)),
-                (State::Failed, OnFail::Block) => return Some(Frozen::Blocked(ix, copy.node)),
+                (State::StopFailed, _) => return Some(Frozen::StopFailed(ix, instance.node)),
+                (State::Failed, OnFail::Block) => return Some(Frozen::Blocked(ix, instance.node)),
                 _ => {}
             }
         }
     }
-    let running = group.copies.iter().filter(|copy| copy.may_run()).count();
+    let running = group.copies.iter().filter(|instance| instance.may_run()).count();
     let twice = !group.is_clone() && running > 1 && group.spec.policy.found_twice == FoundTwice::Block;
-    // While it is being moved, it may be stopping here and not yet be anywhere else; what runs on two
-    // nodes does so.
-    let serves = |copy: &&Copy<'_>| {
-        let there = crate::placement::is_there(problem.nodes[copy.node].standing);
-        there && copy.states.values().any(|state| state.serves())
+    // During a move the group may still be stopping on its old node. It counts as found twice only if it is serving on
+    // two available nodes.
+    let serves = |instance: &&Copy<'_>| {
+        let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
+        is_available && instance.states.values().any(|state| state.serves())
     };
     (twice && group.copies.iter().filter(serves).count() > 1).then_some(Frozen::FoundTwice)
 }
 
-/// What one group says of another holds for both: who may not be together, who is carried by whom, and
-/// who matters as much as those that cannot be without it.
+/// Derives the relations between groups: breaks dependency cycles, adds the reverse edges of `never_with` and
+/// `runs_with`, and lets dependencies inherit the priority of their dependents.
 fn relate(problem: &mut Problem<'_>) {
-    let whom = |ix: usize| problem.groups[GroupIx(ix)].start_after.iter().flatten().map(|aim| aim.group.0);
-    for (who, whom) in circles::closing(problem.groups.len(), whom) {
-        for any in &mut problem.groups[GroupIx(who)].start_after {
-            any.retain(|aim| aim.group.0 != whom);
+    let edges_of = |ix: usize| problem.groups[GroupIx(ix)].start_after.iter().flatten().map(|aim| aim.group.0);
+    for (dependent, dependency) in circles::closing(problem.groups.len(), edges_of) {
+        for any_of in &mut problem.groups[GroupIx(dependent)].start_after {
+            any_of.retain(|aim| aim.group.0 != dependency);
         }
     }
-    let places: Vec<GroupIx> = problem.groups.places().collect();
-    for ix in &places {
+    let indices: Vec<GroupIx> = problem.groups.places().collect();
+    for ix in &indices {
         for (other, place) in problem.groups[*ix].apart.clone() {
             if !problem.groups[other].apart.contains(&(*ix, place)) {
                 problem.groups[other].apart.push((*ix, place));
@@ -274,44 +274,44 @@ fn relate(problem: &mut Problem<'_>) {
             problem.groups[aim.group].carried.push(*ix);
         }
     }
-    // Who only follows it goes wherever it goes: it must not go after such a one, or run away from it.
-    for ix in &places {
+    // Drop affinities to colocated groups: they follow this group anyway, so it would chase or flee them indefinitely.
+    for ix in &indices {
         let near = std::mem::take(&mut problem.groups[*ix].near);
         let stays = near.into_iter().filter(|(aim, ..)| !follows(problem, aim.group, *ix));
         problem.groups[*ix].near = stays.collect();
     }
-    // From the most important down: whoever is needed is as important as who needs it. Each group is
-    // raised at most once, by the first that reaches it.
-    let mut by_priority = places;
+    // In order of descending priority, raise each dependency to the priority of its dependent. Each group is raised at
+    // most once, by the first group that reaches it.
+    let mut by_priority = indices;
     by_priority.sort_by_key(|ix| std::cmp::Reverse(problem.groups[*ix].priority));
     let mut reached = IndexVec::<GroupIx, bool>::filled(problem.groups.len(), false);
     for ix in by_priority {
         let priority = problem.groups[ix].priority;
-        let mut open = vec![ix];
-        while let Some(ix) = open.pop() {
+        let mut queue = vec![ix];
+        while let Some(ix) = queue.pop() {
             if reached[ix] {
                 continue;
             }
             reached[ix] = true;
             problem.groups[ix].priority = problem.groups[ix].priority.max(priority);
             let group = &problem.groups[ix];
-            open.extend(group.runs_with.iter().map(|aim| aim.group));
-            open.extend(group.start_after.iter().flatten().map(|aim| aim.group));
+            queue.extend(group.runs_with.iter().map(|aim| aim.group));
+            queue.extend(group.start_after.iter().flatten().map(|aim| aim.group));
         }
     }
 }
 
-/// Whether a group runs only where another one is, or where somebody is who does.
+/// Whether `group` must run with `other`, directly or through a chain of `runs_with`.
 fn follows(problem: &Problem<'_>, group: GroupIx, other: GroupIx) -> bool {
-    let mut open = vec![group];
+    let mut queue = vec![group];
     let mut next = 0;
-    while let Some(one) = open.get(next).copied() {
-        for aim in &problem.groups[one].runs_with {
+    while let Some(current) = queue.get(next).copied() {
+        for aim in &problem.groups[current].runs_with {
             if aim.group == other {
                 return true;
             }
-            if !open.contains(&aim.group) {
-                open.push(aim.group);
+            if !queue.contains(&aim.group) {
+                queue.push(aim.group);
             }
         }
         next += 1;
@@ -319,23 +319,23 @@ fn follows(problem: &Problem<'_>, group: GroupIx, other: GroupIx) -> bool {
     false
 }
 
-/// Nodes that a failure with `on_fail = "drain"` empties, for as long as the failure counts.
+/// Marks the nodes that are drained by a failure with `on_fail = "drain"`, until that failure expires.
 fn empty_nodes(problem: &mut Problem<'_>) {
-    let mut emptied = Vec::new();
+    let mut drained = Vec::new();
     for (ix, group) in problem.groups.iter().filter(|(_, group)| !group.view.failures.is_empty()) {
         for failure in &group.view.failures {
             let drains = group
                 .resources()
-                .find(|(_, one)| one.policy.on_fail == OnFail::Drain && one.name == failure.resource);
+                .find(|(_, spec)| spec.policy.on_fail == OnFail::Drain && spec.name == failure.resource);
             let node = problem.node(&failure.node);
             if let (Some((resource, _)), Some(node)) = (drains, node)
                 && super::failures::worn_resource(problem, group, resource, node).is_some()
             {
-                emptied.push((node, ix));
+                drained.push((node, ix));
             }
         }
     }
-    for (node, ix) in emptied {
+    for (node, ix) in drained {
         problem.nodes[node].emptied_by = Some(ix);
     }
 }

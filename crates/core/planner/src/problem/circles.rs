@@ -1,11 +1,11 @@
-//! Needs that go in a circle. The file cannot have any (they are refused at `apply`), but a plan is made
-//! from anything: one need of each circle is left out, always the same one.
+//! Breaks dependency cycles. `apply` rejects a configuration that contains one, but the planner must accept any input,
+//! so it drops one edge of each cycle, deterministically.
 
-/// The needs, as (who, whom), without which there is no circle. `needs` says whom each of the first
-/// `count` needs.
+/// Returns the back edges of a depth-first search as (dependent, dependency). Removing them leaves no cycle.
+/// `dependencies` yields the dependencies of each index below `count`.
 pub(super) fn closing<I: Iterator<Item = usize>>(
     count: usize,
-    needs: impl Fn(usize) -> I,
+    dependencies: impl Fn(usize) -> I,
 ) -> Vec<(usize, usize)> {
     #[derive(Clone, Copy, PartialEq)]
     enum Seen {
@@ -14,25 +14,25 @@ pub(super) fn closing<I: Iterator<Item = usize>>(
         Done,
     }
     let mut found = Vec::new();
-    let mut seen = vec![Seen::NotYet; count];
+    let mut visits = vec![Seen::NotYet; count];
     let mut path = Vec::new();
     for root in 0..count {
         path.push((root, None));
-        while let Some((who, open)) = path.last_mut() {
-            let who = *who;
-            if open.is_none() && seen[who] == Seen::Done {
+        while let Some((dependent, remaining)) = path.last_mut() {
+            let dependent = *dependent;
+            if remaining.is_none() && visits[dependent] == Seen::Done {
                 path.pop();
                 continue;
             }
-            seen[who] = Seen::Above;
-            let next = open.get_or_insert_with(|| needs(who)).next();
-            match next.map(|whom| (whom, seen[whom])) {
+            visits[dependent] = Seen::Above;
+            let next = remaining.get_or_insert_with(|| dependencies(dependent)).next();
+            match next.map(|dependency| (dependency, visits[dependency])) {
                 None => {
-                    seen[who] = Seen::Done;
+                    visits[dependent] = Seen::Done;
                     path.pop();
                 }
-                Some((whom, Seen::Above)) => found.push((who, whom)),
-                Some((whom, Seen::NotYet)) => path.push((whom, None)),
+                Some((dependency, Seen::Above)) => found.push((dependent, dependency)),
+                Some((dependency, Seen::NotYet)) => path.push((dependency, None)),
                 Some((_, Seen::Done)) => {}
             }
         }
@@ -44,8 +44,8 @@ pub(super) fn closing<I: Iterator<Item = usize>>(
 mod tests {
     use super::closing;
 
-    fn dropped_needs(needs: &[&[usize]]) -> Vec<(usize, usize)> {
-        closing(needs.len(), |who| needs[who].iter().copied())
+    fn dropped_needs(dependencies: &[&[usize]]) -> Vec<(usize, usize)> {
+        closing(dependencies.len(), |dependent| dependencies[dependent].iter().copied())
     }
 
     #[test]

@@ -5,23 +5,23 @@ use crate::ids::{GroupIx, NodeIx, ResourceIx};
 use crate::view::State;
 use model::desired::{OnFail, ResourceSpec};
 
-/// A resource has failed on a node as often as its policy puts up with there.
+/// A resource has failed on a node more often than its policy tolerates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Worn {
     pub(crate) resource: ResourceIx,
-    /// So many failures count now.
+    /// The number of failures within the restart window.
     pub(crate) failures: u32,
-    /// When the first of them will be forgotten, or the resource is tried again, in milliseconds since 1970.
+    /// When the oldest failure expires or the next retry is due, in Unix milliseconds.
     pub(crate) until_ms: u64,
-    /// It is tried again then, although the failures still count.
+    /// `until_ms` is the time of a retry, which happens although the failures have not expired.
     pub(crate) is_tried_again: bool,
 }
 
-/// The shortest and the longest pause before another try, where the file sets no limit. Between them a pause is
-/// as long as the trouble has lasted.
+/// The minimum and maximum retry delay if the configuration sets no limit. Between these bounds, the delay equals the
+/// duration of the current series of failures.
 const PAUSE_MS: (u64, u64) = (2_000, 300_000);
 
-/// The failures of a resource on a node that count now: how many, and when the oldest is forgotten.
+/// The number of unexpired failures of a resource on a node, and the expiry time of the oldest.
 fn counted(
     problem: &Problem<'_>,
     group: &Group<'_>,
@@ -31,16 +31,15 @@ fn counted(
     let (name, node) = (&group.resource(resource).name, problem.nodes[node].name);
     let within_ms = span_ms(group, resource);
     let now_ms = problem.now.unix_ms;
-    let of_it = group.view.failures.iter().filter(|one| one.resource == *name && one.node == *node);
-    let young = of_it.map(|one| one.at_ms.saturating_add(within_ms)).filter(|forgotten| *forgotten > now_ms);
-    young.fold(None, |found, forgotten| match found {
-        None => Some((1, forgotten)),
-        Some((count, first)) => Some((count + 1, first.min(forgotten))),
+    let matching = group.view.failures.iter().filter(|failure| failure.resource == *name && failure.node == *node);
+    let unexpired = matching.map(|failure| failure.at_ms.saturating_add(within_ms)).filter(|expiry_ms| *expiry_ms > now_ms);
+    unexpired.fold(None, |found, expiry_ms| match found {
+        None => Some((1, expiry_ms)),
+        Some((count, first)) => Some((count + 1, first.min(expiry_ms))),
     })
 }
 
-/// For how long a failure counts. Where none is put up with, the file gives no span, and the default's
-/// is taken.
+/// The time after which a failure expires. A limit that tolerates no failure has no window, so the default applies.
 fn span_ms(group: &Group<'_>, resource: ResourceIx) -> u64 {
     match group.restarts(resource).within_ms {
         0 => super::RESTARTS.within_ms,
@@ -48,77 +47,77 @@ fn span_ms(group: &Group<'_>, resource: ResourceIx) -> u64 {
     }
 }
 
-/// Why a group's failures keep it from a node now, if they do.
+/// The restart limit that currently excludes a node for a group, if there is one.
 pub(crate) fn worn(problem: &Problem<'_>, group: GroupIx, node: NodeIx) -> Option<Worn> {
     let group = &problem.groups[group];
     if group.view.failures.is_empty() {
         return None;
     }
-    // Old failures of a resource that runs here are no reason to stop it.
-    let runs = |ix: ResourceIx| group.on(node).is_some_and(|copy| copy.states[ix].serves());
+    // Past failures are no reason to stop a resource that is now running on this node.
+    let runs = |ix: ResourceIx| group.on(node).is_some_and(|instance| instance.states[ix].serves());
     let of = |(ix, _): (ResourceIx, _)| {
-        let worn = worn_resource(problem, group, ix, node).filter(|_| !runs(ix))?;
-        until_next_try(problem, group, node, worn)
+        let exceeded = worn_resource(problem, group, ix, node).filter(|_| !runs(ix))?;
+        until_next_try(problem, group, node, exceeded)
     };
-    group.resources().filter(|(_, one)| !one.policy.optional && !one.policy.unmanaged).find_map(of)
+    group.resources().filter(|(_, spec)| !spec.policy.optional && !spec.policy.unmanaged).find_map(of)
 }
 
-/// Why a resource's failures keep it from a node now, if they do.
+/// The restart limit that one resource has currently exceeded on a node, if any.
 pub(crate) fn worn_resource(
     problem: &Problem<'_>,
     group: &Group<'_>,
     resource: ResourceIx,
     node: NodeIx,
 ) -> Option<Worn> {
-    let put_up_with = match group.resource(resource).policy.on_fail {
+    let tolerated = match group.resource(resource).policy.on_fail {
         OnFail::Restart | OnFail::Demote => group.restarts(resource).max,
         OnFail::Failover | OnFail::Drain => 0,
         OnFail::Ignore | OnFail::Stop | OnFail::Block => return None,
     };
     let (failures, until_ms) = counted(problem, group, resource, node)?;
-    let worn = Worn { resource, failures, until_ms, is_tried_again: false };
-    (failures > put_up_with).then_some(worn)
+    let exceeded = Worn { resource, failures, until_ms, is_tried_again: false };
+    (failures > tolerated).then_some(exceeded)
 }
 
-/// Whether failures keep a group from a node only until the next try, and that is due. Any other node goes before.
+/// Whether a required resource has exceeded its restart limit on a node. If the node is eligible nevertheless, it is
+/// being retried, and every other eligible node ranks above it.
 pub(crate) fn is_retried(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> bool {
     !group.view.failures.is_empty()
-        && group.resources().any(|(ix, one)| {
-            !one.policy.optional && !one.policy.unmanaged && worn_resource(problem, group, ix, node).is_some()
+        && group.resources().any(|(ix, spec)| {
+            !spec.policy.optional && !spec.policy.unmanaged && worn_resource(problem, group, ix, node).is_some()
         })
 }
 
-/// What is left of failures where the file sets no limit: they keep the group away until the next try. While it runs
-/// on another node, it is not drawn back for a try.
-fn until_next_try(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx, worn: Worn) -> Option<Worn> {
-    let runs = |copy: &super::Copy<'_>| {
-        let is_there = crate::placement::is_there(problem.nodes[copy.node].standing);
-        is_there && copy.states.values().any(|state| state.serves())
+/// Without a configured limit, failures exclude a node only until the next retry. A group that is running on another
+/// node is not moved back for a retry.
+fn until_next_try(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx, exceeded: Worn) -> Option<Worn> {
+    let runs = |instance: &super::Copy<'_>| {
+        let is_available = crate::placement::is_there(problem.nodes[instance.node].standing);
+        is_available && instance.states.values().any(|state| state.serves())
     };
-    let runs_elsewhere = !group.is_clone() && group.copies.iter().any(|copy| copy.node != node && runs(copy));
-    let is_limited = group.limits_restarts(worn.resource) || group.failovers.is_some();
+    let runs_elsewhere = !group.is_clone() && group.copies.iter().any(|instance| instance.node != node && runs(instance));
+    let is_limited = group.limits_restarts(exceeded.resource) || group.failovers.is_some();
     if is_limited || runs_elsewhere {
-        return Some(worn);
+        return Some(exceeded);
     }
-    let at_ms = next_try_ms(problem, group, worn.resource, node).min(worn.until_ms);
-    (at_ms > problem.now.unix_ms).then_some(Worn { until_ms: at_ms, is_tried_again: true, ..worn })
+    let at_ms = next_try_ms(problem, group, exceeded.resource, node).min(exceeded.until_ms);
+    (at_ms > problem.now.unix_ms).then_some(Worn { until_ms: at_ms, is_tried_again: true, ..exceeded })
 }
 
-/// When a resource that failed on a node is tried there again.
+/// The time of the next retry of a resource on a node where it failed, in Unix milliseconds.
 fn next_try_ms(problem: &Problem<'_>, group: &Group<'_>, resource: ResourceIx, node: NodeIx) -> u64 {
     let (name, node) = (&group.resource(resource).name, problem.nodes[node].name);
-    let of_it = group.view.failures.iter().filter(|one| one.resource == *name && one.node == *node);
-    let mut times: Vec<u64> = of_it.map(|one| one.at_ms).collect();
+    let matching = group.view.failures.iter().filter(|failure| failure.resource == *name && failure.node == *node);
+    let mut times: Vec<u64> = matching.map(|failure| failure.at_ms).collect();
     times.sort_unstable();
     let last = times.last().copied().unwrap_or_default();
-    // After twice the longest pause without a failure, the next one is new trouble.
+    // A gap of more than twice the maximum delay starts a new series of failures.
     let is_same = |pair: &&[u64]| pair[1] - pair[0] <= 2 * PAUSE_MS.1;
     let since = times.windows(2).rev().take_while(is_same).last().map_or(last, |pair| pair[0]);
     last.saturating_add((last - since).clamp(PAUSE_MS.0, PAUSE_MS.1))
 }
 
-/// Whether nobody waits for a resource to be better than it is on a node: it runs, or the file says that
-/// nobody minds.
+/// Whether a resource needs no further action on a node: it is running, or its policy accepts its current state.
 pub(crate) fn is_well(
     problem: &Problem<'_>,
     group: &Group<'_>,
@@ -133,49 +132,48 @@ pub(crate) fn is_well(
         || (policy.optional && worn_resource(problem, group, resource, node).is_some())
 }
 
-/// Whether a start of the group failed on a node, as long as that counts. It goes on without what is
-/// optional, and without what may fail.
+/// Whether the group has an unexpired start failure on a node. Optional resources and those with `on_fail = "ignore"`
+/// do not count, because the group runs without them.
 pub(crate) fn failed_start(problem: &Problem<'_>, group: &Group<'_>, node: NodeIx) -> bool {
     let name = problem.nodes[node].name;
     group.view.failures.iter().any(|failure| {
         failure.at_start
             && failure.node == *name
-            && group.resources().any(|(ix, one)| {
-                let forgotten = failure.at_ms.saturating_add(span_ms(group, ix));
-                let minds = !one.policy.optional && one.policy.on_fail != OnFail::Ignore;
-                let counts = one.name == failure.resource && minds;
-                counts && forgotten > problem.now.unix_ms
+            && group.resources().any(|(ix, spec)| {
+                let expiry_ms = failure.at_ms.saturating_add(span_ms(group, ix));
+                let is_required = !spec.policy.optional && spec.policy.on_fail != OnFail::Ignore;
+                let counts = spec.name == failure.resource && is_required;
+                counts && expiry_ms > problem.now.unix_ms
             })
     })
 }
 
-/// The resource whose failure stops the group until somebody clears it.
+/// The resource whose failure keeps the group stopped until an administrator clears it (`on_fail = "stop"`).
 pub(crate) fn stopped_by(group: &Group<'_>) -> Option<ResourceIx> {
-    let failed = |one: &ResourceSpec| group.view.failures.iter().any(|failure| failure.resource == one.name);
-    let stops = |one: &ResourceSpec| one.policy.on_fail == OnFail::Stop && failed(one);
+    let failed = |spec: &ResourceSpec| group.view.failures.iter().any(|failure| failure.resource == spec.name);
+    let stops = |spec: &ResourceSpec| spec.policy.on_fail == OnFail::Stop && failed(spec);
     let mut resources = group.resources().filter(|_| !group.view.failures.is_empty());
-    resources.find(|(_, one)| stops(one)).map(|(ix, _)| ix)
+    resources.find(|(_, spec)| stops(spec)).map(|(ix, _)| ix)
 }
 
-/// When the cluster may move the group for a failure again, if it has done so as often as the file permits: how
-/// often that was, and when the first of them is forgotten. Where no failover is put up with, what counts
-/// is the failure itself. A move for a failure that was cleared, or of a resource that the file has no more, does
-/// not count.
+/// If the group has reached its failover limit: the number of failovers, and the expiry time of the oldest in Unix
+/// milliseconds. If the limit allows no failover, the exceeded restart limit counts instead. A failover does not count
+/// if its failure was cleared or belongs to a resource that is no longer configured.
 pub(crate) fn given_up(problem: &Problem<'_>, ix: GroupIx) -> Option<(u32, u64)> {
     let group = &problem.groups[ix];
     let limit = group.failovers?;
     if limit.max == 0 {
-        let worn = problem.nodes.places().filter_map(|node| worn(problem, ix, node));
-        return worn.map(|worn| (0, worn.until_ms)).max();
+        let exceeded = problem.nodes.places().filter_map(|node| worn(problem, ix, node));
+        return exceeded.map(|exceeded| (0, exceeded.until_ms)).max();
     }
     let has_cause = |at: &&u64| {
-        let of_file = |name: &model::ResourceName| group.resources().any(|(_, one)| one.name == *name);
-        group.view.failures.iter().any(|failure| failure.at_ms <= **at && of_file(&failure.resource))
+        let is_configured = |name: &model::ResourceName| group.resources().any(|(_, spec)| spec.name == *name);
+        group.view.failures.iter().any(|failure| failure.at_ms <= **at && is_configured(&failure.resource))
     };
     let counted = group.view.failovers.iter().filter(has_cause);
-    let forgotten = counted.map(|at| at.saturating_add(limit.within_ms));
-    let young: Vec<u64> = forgotten.filter(|forgotten| *forgotten > problem.now.unix_ms).collect();
-    let count = u32::try_from(young.len()).unwrap_or(u32::MAX);
-    let first = young.into_iter().min()?;
+    let expiries = counted.map(|at| at.saturating_add(limit.within_ms));
+    let unexpired: Vec<u64> = expiries.filter(|expiry_ms| *expiry_ms > problem.now.unix_ms).collect();
+    let count = u32::try_from(unexpired.len()).unwrap_or(u32::MAX);
+    let first = unexpired.into_iter().min()?;
     (count >= limit.max).then_some((count, first))
 }

@@ -1,4 +1,4 @@
-//! A group as the planner sees it.
+//! The planner's representation of a group.
 
 use super::circles;
 use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
@@ -7,78 +7,77 @@ use model::ResourceName;
 use model::desired::{AnyOf, Clones, GroupSpec, ImpliedOrder, Limit, OnFail, Place, ResourceSpec, Score};
 use std::collections::BTreeMap;
 
-/// How often a resource is restarted where it is, if the file does not say: Windows' default, which
-/// administrators know.
+/// The restart limit if the configuration sets none. It is the default of Windows clusters, which administrators know.
 pub(crate) const RESTARTS: Limit = Limit { max: 3, within_ms: 15 * 60_000 };
 
-/// A group of the file.
+/// A configured group, with its observed state and resolved relations.
 pub(crate) struct Group<'a> {
     pub(crate) spec: &'a GroupSpec,
     pub(crate) view: &'a GroupView,
-    /// Its own priority, or a higher one of those that cannot be without it.
+    /// The maximum of the group's own priority and the priorities of its dependents.
     pub(crate) priority: i32,
     pub(crate) runs_with: Vec<Aim>,
-    /// It never shares a place with these. Each of them says so too.
+    /// The groups with which this group never shares a location. The relation is symmetric.
     pub(crate) apart: Vec<(GroupIx, Place)>,
-    /// It never shares a place with the primary of these.
+    /// The groups with whose primary this group never shares a location.
     pub(crate) apart_from_primary: Vec<(GroupIx, Place)>,
-    /// Its primary never shares a place with these, which say so.
+    /// The groups that never share a location with this group's primary: the reverse of `never_with_primary`.
     pub(crate) primary_apart: Vec<(GroupIx, Place)>,
     pub(crate) near: Vec<(Aim, Score, Place)>,
     pub(crate) start_after: Vec<Vec<Aim>>,
     pub(crate) prefer_after: Vec<GroupIx>,
-    /// Who runs only where this one does, in the order of names.
+    /// The groups that name this group in `runs_with`, sorted by name.
     pub(crate) carried: Vec<GroupIx>,
     pub(crate) uses: Vec<(usize, u64)>,
     pub(crate) clones: Option<Clones>,
     pub(crate) copies: Vec<Copy<'a>>,
-    /// Whether a better place may draw it away now.
+    /// Whether the failback policy currently allows a move to a better node.
     pub(crate) mobile: bool,
     pub(crate) asked: Option<NodeIx>,
     pub(crate) frozen: Option<Frozen>,
-    /// How often it may be moved for failures, if the file limits that.
+    /// The configured failover limit, if there is one.
     pub(crate) failovers: Option<Limit>,
-    /// No node is ready for it, and it is tried all the same.
+    /// No node is ready for the group, so it is started on a best-effort basis.
     pub(crate) none_ready: bool,
-    /// The order of its resources is what `depends_on` says, and nothing else.
+    /// Only `depends_on` orders the resources; the implied order does not apply.
     pub(crate) old_defaults: bool,
 }
 
-/// Another group, or its primary alone.
+/// A reference to another group, or only to its primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Aim {
     pub(crate) group: GroupIx,
     pub(crate) primary: bool,
 }
 
-/// What each resource of a group needs: all of these, and of each any one.
+/// The dependencies of each resource: every inner list is required, and is satisfied by any one of its members.
 pub(crate) type Needs = IndexVec<ResourceIx, Vec<Vec<ResourceIx>>>;
 
-/// The copy of a group on a node.
+/// The instance of a group on a node.
 pub(crate) struct Copy<'a> {
     pub(crate) node: NodeIx,
     pub(crate) view: &'a crate::view::CopyView,
     pub(crate) states: IndexVec<ResourceIx, State>,
-    /// Resources that the file does not know any more.
+    /// Resources that may be running but are no longer in the configuration.
     pub(crate) strangers: Vec<&'a ResourceName>,
 }
 
-/// The reason for which nothing is done with a group.
+/// The reason why the cluster takes no action on a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Frozen {
-    /// The whole cluster is in maintenance.
+    /// The whole cluster is in maintenance mode.
     Cluster,
-    /// The group is in maintenance.
+    /// The group is in maintenance mode.
     Maintenance,
-    /// The file says that it is not managed.
+    /// The group is configured as unmanaged.
     Unmanaged,
-    /// This resource of it is not managed, and runs there: the group cannot be moved without it.
+    /// This unmanaged resource runs on this node, and the group cannot move without it.
     UnmanagedResource(ResourceIx, NodeIx),
-    /// This resource of it could not be stopped there.
+    /// This resource could not be stopped on this node.
     StopFailed(ResourceIx, NodeIx),
-    /// This resource of it failed there, and is to be left as it is.
+    /// This resource failed on this node with `on_fail = "block"`.
     Blocked(ResourceIx, NodeIx),
-    /// It was found on several nodes, and is to be left as it is.
+    /// The group was found on several nodes with `found_twice = "block"`.
     FoundTwice,
 }
 
@@ -87,24 +86,24 @@ impl<'a> Group<'a> {
         &self.spec.name
     }
 
-    /// Its resources.
+    /// The group's resources with their indices.
     pub(crate) fn resources(
         &self,
     ) -> impl DoubleEndedIterator<Item = (ResourceIx, &'a ResourceSpec)> + use<'a> {
-        self.spec.resources.iter().enumerate().map(|(place, one)| (ResourceIx(place), one))
+        self.spec.resources.iter().enumerate().map(|(index, spec)| (ResourceIx(index), spec))
     }
 
-    /// One of its resources.
+    /// The resource with this index.
     pub(crate) fn resource(&self, resource: ResourceIx) -> &'a ResourceSpec {
         &self.spec.resources[resource.0]
     }
 
-    /// How often a resource is restarted where it is.
+    /// The effective restart limit of a resource.
     pub(crate) fn restarts(&self, resource: ResourceIx) -> Limit {
         self.restarts_of_file(resource).unwrap_or(RESTARTS)
     }
 
-    /// Whether the file itself limits how often a resource is restarted.
+    /// Whether the configuration sets a restart limit for a resource.
     pub(crate) fn limits_restarts(&self, resource: ResourceIx) -> bool {
         self.restarts_of_file(resource).is_some()
     }
@@ -113,30 +112,30 @@ impl<'a> Group<'a> {
         self.resource(resource).policy.restarts.or(self.spec.policy.restarts)
     }
 
-    /// What its resources need of each other. Looked up only for groups that something is done with.
+    /// The dependencies between the group's resources. Computed on demand, because most groups need no steps.
     pub(crate) fn needs(&self) -> Needs {
-        let place: BTreeMap<&ResourceName, ResourceIx> =
-            self.resources().map(|(ix, one)| (&one.name, ix)).collect();
-        let known = |any: &AnyOf<ResourceName>| {
-            any.names().iter().filter_map(|name| place.get(name).copied()).collect()
+        let index_by_name: BTreeMap<&ResourceName, ResourceIx> =
+            self.resources().map(|(ix, spec)| (&spec.name, ix)).collect();
+        let resolve = |any_of: &AnyOf<ResourceName>| {
+            any_of.names().iter().filter_map(|name| index_by_name.get(name).copied()).collect()
         };
-        let of_one = |one: &ResourceSpec| {
-            let disks = self.implied_order(one).disks;
-            let implied = disks.iter().filter_map(|name| Some(vec![place.get(name).copied()?]));
-            one.depends_on.iter().map(known).chain(implied).collect()
+        let of_resource = |spec: &ResourceSpec| {
+            let disks = self.implied_order(spec).disks;
+            let implied = disks.iter().filter_map(|name| Some(vec![index_by_name.get(name).copied()?]));
+            spec.depends_on.iter().map(resolve).chain(implied).collect()
         };
-        let mut needs: Needs = IndexVec::new(self.spec.resources.iter().map(of_one).collect());
-        // Resources that need each other in a circle could neither be started nor stopped in any order.
-        let whom = |ix: usize| needs[ResourceIx(ix)].iter().flatten().map(|other| other.0);
-        for (who, whom) in circles::closing(needs.len(), whom) {
-            for any in &mut needs[ResourceIx(who)] {
-                any.retain(|other| other.0 != whom);
+        let mut needs: Needs = IndexVec::new(self.spec.resources.iter().map(of_resource).collect());
+        // Resources in a dependency cycle could not be started or stopped in any order.
+        let edges_of = |ix: usize| needs[ResourceIx(ix)].iter().flatten().map(|other| other.0);
+        for (dependent, dependency) in circles::closing(needs.len(), edges_of) {
+            for any_of in &mut needs[ResourceIx(dependent)] {
+                any_of.retain(|other| other.0 != dependency);
             }
         }
         needs
     }
 
-    /// The disks and addresses that come before a resource although the file does not say so.
+    /// The disks and addresses that precede a resource without an explicit `depends_on`.
     fn implied_order(&self, resource: &ResourceSpec) -> ImpliedOrder<'a> {
         if self.old_defaults { ImpliedOrder::default() } else { self.spec.implied_order(resource) }
     }
@@ -144,22 +143,22 @@ impl<'a> Group<'a> {
     /// The addresses after which a resource starts, and before which it is stopped, if both happen at the same time.
     pub(crate) fn addresses_before(&self, resource: ResourceIx) -> Vec<ResourceIx> {
         let names = self.implied_order(self.resource(resource)).addresses;
-        self.resources().filter(|(_, one)| names.contains(&&one.name)).map(|(ix, _)| ix).collect()
+        self.resources().filter(|(_, spec)| names.contains(&&spec.name)).map(|(ix, _)| ix).collect()
     }
 
-    /// What there is of it on a node.
+    /// The group's instance on a node.
     pub(crate) fn on(&self, node: NodeIx) -> Option<&Copy<'_>> {
-        self.copies.iter().find(|copy| copy.node == node)
+        self.copies.iter().find(|instance| instance.node == node)
     }
 
-    /// Whether a copy that nothing is done with counts as online for whoever needs it: it is, or whoever
-    /// looks after it by hand knows.
-    pub(crate) fn frozen_serves(&self, copy: &Copy<'_>) -> bool {
+    /// Whether an instance of a frozen group counts as online for its dependents. It does if it is serving, or if an
+    /// administrator manages it manually, in which case its presence is enough.
+    pub(crate) fn frozen_serves(&self, instance: &Copy<'_>) -> bool {
         match self.frozen {
             Some(
                 Frozen::Cluster | Frozen::Maintenance | Frozen::Unmanaged | Frozen::UnmanagedResource(..),
-            ) => copy.is_here(),
-            _ => copy.states.iter().all(|(resource, state)| {
+            ) => instance.is_here(),
+            _ => instance.states.iter().all(|(resource, state)| {
                 state.serves()
                     || (*state == State::Failed && self.resource(resource).policy.on_fail == OnFail::Ignore)
             }),
@@ -172,24 +171,24 @@ impl<'a> Group<'a> {
 }
 
 impl Copy<'_> {
-    /// Whether anything of it may run.
+    /// Whether any resource of the instance may be running.
     pub(crate) fn may_run(&self) -> bool {
         !self.strangers.is_empty() || self.states.values().any(|state| state.may_run())
     }
 
-    /// Whether the node has it, and nobody knows what of it runs.
+    /// Whether the node owns the instance and the state of one of its resources is unknown.
     pub(crate) fn is_unknown(&self) -> bool {
         self.view.owned && self.states.values().any(|state| *state == State::Unknown)
     }
 
-    /// Whether it is here for sure: the node owns it, or something of it runs. A node that has not looked yet at a group
-    /// that is new draws nobody to it.
+    /// Whether the instance is certainly present: the node owns it, or reports a resource that is not offline. A node
+    /// that has not yet probed a new group does not attract that group.
     pub(crate) fn is_known_here(&self) -> bool {
         let runs = |state: &State| state.may_run() && *state != State::Unknown;
         self.view.owned || !self.strangers.is_empty() || self.states.values().any(runs)
     }
 
-    /// Whether it is this node's to run: it owns it, or something of it may be there.
+    /// Whether the instance may be present: the node owns it, or one of its resources may be running.
     pub(crate) fn is_here(&self) -> bool {
         self.view.owned || self.may_run()
     }

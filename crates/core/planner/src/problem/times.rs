@@ -3,7 +3,7 @@
 use crate::view::Now;
 use model::desired::{Failback, When};
 
-/// Whether it is between these hours; a first that is greater runs over midnight.
+/// Whether `hour` is in `first..until`. If `first` is greater than `until`, the range wraps around midnight.
 pub(super) fn within(hour: u8, first: u8, until: u8) -> bool {
     match first <= until {
         true => (first..until).contains(&hour),
@@ -11,7 +11,7 @@ pub(super) fn within(hour: u8, first: u8, until: u8) -> bool {
     }
 }
 
-/// Whether a rule's time is now.
+/// Whether a rule's time window is active now.
 pub(super) fn holds(when: &When, now: &Now) -> bool {
     when.hours.is_none_or(|(first, until)| within(now.hour, first, until))
         && (when.days.is_empty() || when.days.contains(&now.day))
@@ -19,7 +19,7 @@ pub(super) fn holds(when: &When, now: &Now) -> bool {
         && when.until.is_none_or(|until| now.date <= until)
 }
 
-/// Whether a better place may draw a group away now.
+/// Whether the failback policy allows a move to a better node now.
 pub(super) fn may_return(failback: Failback, now: &Now) -> bool {
     match failback {
         Failback::Never => false,

@@ -1,4 +1,4 @@
-//! Sentences of the report about a group, and about each node that was weighed for it.
+//! The report's messages for a group and for each node that was evaluated for it.
 
 use super::decision::Decision;
 use super::words::{aim, forgotten, missing, names, needs, span, times};
@@ -10,7 +10,7 @@ use crate::plan::Action;
 use crate::problem::{Aim, Copy, Frozen, Problem, worn_resource};
 use crate::view::State;
 
-/// A verdict's word for programs.
+/// The stable, machine-readable code of a verdict.
 pub(super) fn code(verdict: &Verdict) -> String {
     let word = match verdict {
         Verdict::Chosen => "chosen",
@@ -35,7 +35,7 @@ pub(super) fn code(verdict: &Verdict) -> String {
     word.to_owned()
 }
 
-/// The verdict on a node, in a sentence.
+/// Describes the verdict on a node.
 pub(super) fn verdict(
     problem: &Problem<'_>,
     placement: &Placement,
@@ -45,45 +45,45 @@ pub(super) fn verdict(
 ) -> String {
     match verdict {
         Verdict::Chosen => {
-            let rivals = placement.choices[ix].weighed.iter().filter(|(_, other)| other.is_open()).count();
-            if rivals > 1 {
-                "the best of those where it can be".to_owned()
+            let eligible = placement.choices[ix].weighed.iter().filter(|(_, other)| other.is_open()).count();
+            if eligible > 1 {
+                "best eligible node".to_owned()
             } else {
-                "the only one where it can be".to_owned()
+                "only eligible node".to_owned()
             }
         }
-        Verdict::Barred(bar) => obstacle::beside(problem, ix, node, bar),
+        Verdict::Barred(exclusion) => obstacle::beside(problem, ix, node, exclusion),
         Verdict::Less(Criterion::Stays) if problem.groups[ix].copies.iter().any(Copy::is_unknown) => {
-            "possible, but what runs where it is now has to be found out first".to_owned()
+            "eligible, but the resource state on the current node must be probed first".to_owned()
         }
         Verdict::Less(criterion) => less(*criterion).to_owned(),
-        Verdict::Yields => "possible, but another group would find no place then".to_owned(),
-        Verdict::Enough => "possible, but as many as wanted are elsewhere".to_owned(),
+        Verdict::Yields => "eligible, but another group would be left without a node".to_owned(),
+        Verdict::Enough => "eligible, but the maximum number of instances is already placed".to_owned(),
     }
 }
 
 fn less(criterion: Criterion) -> &'static str {
     match criterion {
-        Criterion::MakesRoom => "possible, but something less important would have to leave",
-        Criterion::Carries => "possible, but less of what runs only with it could follow",
-        Criterion::Asked => "possible, but another node was asked for",
-        Criterion::FailedStart => "possible, but it failed to start there lately",
+        Criterion::MakesRoom => "eligible, but a lower-priority group would have to leave",
+        Criterion::Carries => "eligible, but can run fewer colocated groups",
+        Criterion::Asked => "eligible, but another node was requested as the move target",
+        Criterion::FailedStart => "eligible, but the group recently failed to start on this node",
         Criterion::Stays => {
-            "possible, but it stays where it is: its failback policy does not draw it away now"
+            "eligible, but the failback policy currently keeps the group on its present node"
         }
-        Criterion::Ready => "possible, but more of what it stands on is not as it was validated",
+        Criterion::Ready => "eligible, but its components deviate more from the baseline",
         Criterion::Score => {
-            "possible, but worth less: preferred owners, scores, rules and neighbours together"
+            "eligible, but has a lower total score (preferred owners, scores, rules and affinities)"
         }
-        Criterion::Domain => "possible, but more copies are in its failure domain",
-        Criterion::Here => "possible and worth as much, but it is elsewhere already",
-        Criterion::Share => "possible and worth as much, but fuller",
-        Criterion::Count => "possible and worth as much, but with more groups on it",
-        Criterion::Order => "possible and worth as much, but it joined later",
+        Criterion::Domain => "eligible, but its failure domain already has more instances",
+        Criterion::Here => "eligible with an equal score, but the group is already on another node",
+        Criterion::Share => "eligible with an equal score, but more utilized",
+        Criterion::Count => "eligible with an equal score, but has more groups",
+        Criterion::Order => "eligible with an equal score, but joined the cluster later",
     }
 }
 
-/// The reason for a group's place, in a sentence.
+/// Describes the reason for a group's placement. Events and alarms embed this text.
 pub(super) fn group(
     problem: &Problem<'_>,
     placement: &Placement,
@@ -101,24 +101,25 @@ pub(super) fn group(
             self::frozen(problem, ix, frozen) + &lost.unwrap_or_default()
         }
         PlacementReason::WantedOffline => format!(
-            "it is wanted offline; `steadfast group online {}` brings it back",
+            "an administrator set the group offline; to start it, run `steadfast group online {}`",
             problem.groups[ix].name()
         ),
         PlacementReason::StoppedBy(resource) => {
             let name = &problem.groups[ix].resource(resource).name;
             format!(
-                "`{name}` failed, and its on_fail is `stop`; after `steadfast resource clear {name}` it starts"
+                "`{name}` failed and its on_fail policy is `stop`; to start the group, run \
+                 `steadfast resource clear {name}`"
             )
         }
         PlacementReason::Needs(other) => needs(problem, other),
         PlacementReason::GivenUp(count, until_ms) => {
-            let how_often = match count {
-                0 => "it failed, and is never moved for failures".to_owned(),
-                count => format!("it was moved for failures {} lately, and is given up", times(count)),
+            let cause = match count {
+                0 => "the group failed and its policy allows no failover".to_owned(),
+                count => format!("the group recently failed over {}, which is its limit", times(count)),
             };
             let wait = span(until_ms.saturating_sub(problem.now.unix_ms));
             let name = problem.groups[ix].name();
-            format!("{how_often}; tried again in {wait}, or after `steadfast group online {name}`")
+            format!("{cause}; next retry in {wait}, or after `steadfast group online {name}`")
         }
         PlacementReason::Held(node) => held(problem, ix, node),
         PlacementReason::Nowhere => nowhere(problem, placement, ix),
@@ -128,18 +129,19 @@ pub(super) fn group(
 
 fn held(problem: &Problem<'_>, ix: GroupIx, node: NodeIx) -> String {
     let group = &problem.groups[ix];
-    let why = group.on(node).map(|copy| match &copy.view.takeover {
+    let why = group.on(node).map(|instance| match &instance.view.takeover {
         crate::view::Takeover::Never(why) => why.as_str(),
         _ => "",
     });
     let node = problem.nodes[node].name;
     format!(
-        "`{node}` may still run it: {}; if `{node}` is surely off, `steadfast node confirm-down {node}`",
+        "the group may still be running on `{node}` ({}); if you are certain that `{node}` is powered off, run \
+         `steadfast node confirm-down {node}`",
         why.unwrap_or_default()
     )
 }
 
-/// So many nodes are told in a sentence, each with what keeps the group from it.
+/// Maximum number of excluded nodes that one message describes individually.
 const TOLD_MAX: usize = 3;
 
 fn nowhere(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) -> String {
@@ -154,37 +156,37 @@ fn nowhere(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) -> String 
 
 fn barred_everywhere(problem: &Problem<'_>, placement: &Placement, ix: GroupIx) -> String {
     let barred = placement.choices[ix].weighed.iter().filter_map(|(node, verdict)| match verdict {
-        Verdict::Barred(bar) if !matches!(bar, Bar::Unfit(_)) => Some((*node, bar)),
+        Verdict::Barred(exclusion) if !matches!(exclusion, Bar::Unfit(_)) => Some((*node, exclusion)),
         _ => None,
     });
     let barred: Vec<(NodeIx, &Bar)> = barred.collect();
-    let told = |(node, bar): &(NodeIx, &Bar)| {
-        obstacle::with_remedy(problem, ix, bar, obstacle::sentence(problem, ix, *node, bar))
+    let describe = |(node, exclusion): &(NodeIx, &Bar)| {
+        obstacle::with_remedy(problem, ix, exclusion, obstacle::sentence(problem, ix, *node, exclusion))
     };
-    let leader = barred.iter().find_map(|(_, bar)| match bar {
+    let required = barred.iter().find_map(|(_, exclusion)| match exclusion {
         Bar::Elsewhere(other) => Some(*other),
         _ => None,
     });
     let is_anywhere =
         |other: &Aim| placement.choices[other.group].places.iter().any(|at| at.primary || !other.primary);
-    if let Some(other) = leader.filter(|other| !is_anywhere(other)) {
-        return format!("it runs only with {}, and {}", aim(problem, other), missing(problem, other));
+    if let Some(other) = required.filter(|other| !is_anywhere(other)) {
+        return format!("the group must run with {}, but {}", aim(problem, other), missing(problem, other));
     }
     match barred.as_slice() {
-        [] => "its possible owners and its rules leave it no node".to_owned(),
-        [one] if placement.choices[ix].weighed.len() > 1 => {
-            format!("it may be only on {}, and {}", problem.nodes[one.0].name, told(one))
+        [] => "the group's possible owners and rules exclude every node".to_owned(),
+        [only] if placement.choices[ix].weighed.len() > 1 => {
+            format!("the group is restricted to {}, but {}", problem.nodes[only.0].name, describe(only))
         }
         few if few.len() <= TOLD_MAX => {
-            format!("no node can have it: {}", few.iter().map(told).collect::<Vec<_>>().join("; "))
+            format!("no node can run the group; {}", few.iter().map(describe).collect::<Vec<_>>().join("; "))
         }
         many => {
-            let was = problem.groups[ix].copies.iter().find(|copy| copy.is_here()).map(|copy| copy.node);
+            let was = problem.groups[ix].copies.iter().find(|instance| instance.is_here()).map(|instance| instance.node);
             let first = many.iter().find(|(node, _)| Some(*node) == was).or(many.first());
-            let first = first.map(told).unwrap_or_default();
+            let first = first.map(describe).unwrap_or_default();
             let name = problem.groups[ix].name();
             format!(
-                "none of {} nodes can have it: {first}; `steadfast explain {name}` tells of all",
+                "none of the {} nodes can run the group; {first}; for all nodes, run `steadfast explain {name}`",
                 many.len()
             )
         }
@@ -204,7 +206,7 @@ fn placed(
     let sentence = match (outcome, decision.left()) {
         (Outcome::Stays, _) => {
             let nodes: Vec<NodeIx> = places.iter().map(|at| at.node).collect();
-            format!("online on {}, and stays there", names(problem, &nodes))
+            format!("online on {}; no change needed", names(problem, &nodes))
         }
         (Outcome::Recovers, _) => recovers(&decision, continuity),
         (Outcome::Moves, Some(from)) => decision.moves(from),
@@ -220,7 +222,7 @@ fn placed(
     }
 }
 
-/// A clause about an added resource that waits on a node.
+/// A clause about a newly added resource that cannot run on the node, if there is one.
 fn waiting_resource(problem: &Problem<'_>, ix: GroupIx, node: NodeIx) -> Option<String> {
     let group = &problem.groups[ix];
     group.resources().find_map(|(resource, spec)| {
@@ -232,92 +234,99 @@ fn waiting_resource(problem: &Problem<'_>, ix: GroupIx, node: NodeIx) -> Option<
     })
 }
 
-/// What is done with a group that stays where it is.
+/// Describes the recovery of a group that stays on its node.
+///
+/// These messages state what is needed rather than what is in progress: they also appear in events about a group whose
+/// recovery cannot proceed.
 fn recovers(decision: &Decision<'_>, continuity: &Continuity) -> String {
     let Decision { problem, placement, ix } = *decision;
     let group = &problem.groups[ix];
-    let at = |node: NodeIx| problem.nodes[node].name;
-    for copy in group.copies.iter().filter(|copy| copy.is_here()) {
-        if let Some((resource, _)) = copy.states.iter().find(|(_, state)| **state == State::Unknown) {
+    let node_name = |node: NodeIx| problem.nodes[node].name;
+    for instance in group.copies.iter().filter(|instance| instance.is_here()) {
+        if let Some((resource, _)) = instance.states.iter().find(|(_, state)| **state == State::Unknown) {
             let name = &group.resource(resource).name;
             return format!(
-                "nobody knows whether `{name}` runs on {}: that is found out first",
-                at(copy.node)
+                "the state of `{name}` on {} is unknown and must be probed first",
+                node_name(instance.node)
             );
         }
-        if let Some(name) = copy.strangers.first() {
-            return format!("`{name}` is stopped on {}: the file does not know it any more", at(copy.node));
+        if let Some(name) = instance.strangers.first() {
+            return format!("`{name}` must be stopped on {} because it is no longer configured", node_name(instance.node));
         }
     }
     if let Some((node, resource, because)) = continuity.interrupted(ix) {
         let name = &group.resource(resource).name;
         let optional = group.resource(resource).policy.optional;
-        if let Some(worn) = worn_resource(problem, group, resource, node).filter(|_| optional) {
-            let (times, forgotten) = (times(worn.failures), forgotten(problem, ix, &worn));
+        if let Some(limit) = worn_resource(problem, group, resource, node).filter(|_| optional) {
+            let (times, forgotten) = (times(limit.failures), forgotten(problem, ix, &limit));
             return format!(
-                "it goes on without `{name}`, which is optional and failed on {} {times} lately; {forgotten}",
-                at(node)
+                "the group runs without the optional resource `{name}`, which recently failed {times} on {} \
+                 ({forgotten})",
+                node_name(node)
             );
         }
         let why = steps::because(problem, placement, ix, node, Action::Stop, because);
-        return format!("`{name}` is restarted on {}: {why}", at(node));
+        return format!("`{name}` must be restarted on {} because {why}", node_name(node));
     }
     let places = &placement.choices[ix].places;
     let is_new = |place: &&crate::placement::Chosen| {
-        place.primary && !group.on(place.node).is_some_and(|copy| copy.view.primary)
+        place.primary && !group.on(place.node).is_some_and(|instance| instance.view.primary)
     };
     match (places.iter().any(|place| is_new(&place)), decision.left()) {
         (true, _) => decision.primary(),
         (false, Some(from)) => decision.leaves(from),
         (false, None) => {
-            let nodes: Vec<NodeIx> = places.iter().map(|at| at.node).collect();
-            format!("what does not run on {} is started", names(problem, &nodes))
+            let nodes: Vec<NodeIx> = places.iter().map(|place| place.node).collect();
+            format!("not all resources are running on {}", names(problem, &nodes))
         }
     }
 }
 
-/// Why there are fewer primaries than wanted.
+/// Explains why the group has fewer primaries than configured.
 fn no_primary(problem: &Problem<'_>, ix: GroupIx) -> String {
-    let lost = problem.groups[ix].copies.iter().find_map(|copy| match &copy.view.takeover {
-        crate::view::Takeover::Never(why) if copy.view.may_be_primary() => {
-            Some((problem.nodes[copy.node].name, why))
+    let lost = problem.groups[ix].copies.iter().find_map(|instance| match &instance.view.takeover {
+        crate::view::Takeover::Never(why) if instance.view.may_be_primary() => {
+            Some((problem.nodes[instance.node].name, why))
         }
         _ => None,
     });
     match lost {
-        Some((node, why)) => format!("nobody becomes primary: `{node}` may still be it: {why}"),
-        None => "nobody becomes primary yet: no copy that runs has said that it could".to_owned(),
+        Some((node, why)) => format!("no instance is promoted because `{node}` may still be the primary ({why})"),
+        None => "no instance is promoted yet because no running instance has reported a promotion score".to_owned(),
     }
 }
 
 fn frozen(problem: &Problem<'_>, ix: GroupIx, frozen: Frozen) -> String {
     let group = &problem.groups[ix];
     let name = |resource| &group.resource(resource).name;
-    let at = |node: NodeIx| problem.nodes[node].name;
+    let node_name = |node: NodeIx| problem.nodes[node].name;
     match frozen {
-        Frozen::Cluster => "the cluster is in maintenance: nothing is started, stopped or moved".to_owned(),
-        Frozen::Maintenance => "it is in maintenance: the cluster does nothing with it".to_owned(),
-        Frozen::Unmanaged => "the file says that it is not managed".to_owned(),
+        Frozen::Cluster => "the cluster is in maintenance mode, so nothing is started, stopped or moved".to_owned(),
+        Frozen::Maintenance => "the group is in maintenance mode, so it is not started, stopped or moved".to_owned(),
+        Frozen::Unmanaged => "the group is configured as unmanaged".to_owned(),
         Frozen::UnmanagedResource(resource, node) => format!(
-            "`{}` runs on {}, and the file says that it is not managed: its group is left alone while it does",
+            "the unmanaged resource `{}` is running on {}, so the cluster takes no action on the group",
             name(resource),
-            at(node)
+            node_name(node)
         ),
         Frozen::StopFailed(resource, node) => format!(
-            "`{}` could not be stopped on {}, so the group is started nowhere else; stop it by hand, then \
-             `steadfast resource clear {}`",
+            "`{}` could not be stopped on {}, so the group cannot start elsewhere; stop the resource manually, then \
+             run `steadfast resource clear {}`",
             name(resource),
-            at(node),
+            node_name(node),
             name(resource)
         ),
         Frozen::Blocked(resource, node) => format!(
-            "`{}` failed on {}, and its on_fail is `block`; `steadfast resource clear {}` when it is mended",
+            "`{}` failed on {} and its on_fail policy is `block`; fix the problem, then run \
+             `steadfast resource clear {}`",
             name(resource),
-            at(node),
+            node_name(node),
             name(resource)
         ),
         Frozen::FoundTwice => {
-            "it runs on more than one node, and found_twice is `block`; stop all but one by hand".to_owned()
+            "the group is running on more than one node and found_twice is `block`; stop it manually on all nodes but \
+             one"
+                .to_owned()
         }
     }
 }

@@ -1,12 +1,12 @@
-//! Words that sentences are made of.
+//! Formatting helpers shared by the report's messages.
 
 use crate::ids::{GroupIx, NodeIx, ResourceIx};
 use crate::problem::{Aim, Problem, Worn};
 
-/// So many nodes are named in a sentence at most.
+/// Maximum number of nodes that a message lists by name.
 const NAMED_MAX: usize = 4;
 
-/// How often something happened.
+/// Formats a count as `once`, `twice` or `N times`.
 pub(super) fn times(count: u32) -> String {
     match count {
         1 => "once".to_owned(),
@@ -15,31 +15,31 @@ pub(super) fn times(count: u32) -> String {
     }
 }
 
-/// Another group, or its primary.
-pub(super) fn aim(problem: &Problem<'_>, aim: Aim) -> String {
-    let name = problem.groups[aim.group].name();
-    if aim.primary { format!("the primary of `{name}`") } else { format!("`{name}`") }
+/// Names a target group, or its primary.
+pub(super) fn aim(problem: &Problem<'_>, target: Aim) -> String {
+    let name = problem.groups[target.group].name();
+    if target.primary { format!("the primary of `{name}`") } else { format!("`{name}`") }
 }
 
-/// What becomes of another group, or of its primary, where nobody can have it.
+/// States that a target group will be offline, or will have no primary.
 pub(super) fn missing(problem: &Problem<'_>, other: Aim) -> String {
     match other.primary {
-        true => "there will be none".to_owned(),
+        true => "there will be no primary".to_owned(),
         false => format!("{} will be offline", aim(problem, other)),
     }
 }
 
-/// Why a group is offline that needs another one online.
+/// The reason for a group that stays offline because a `start_after` dependency is unmet.
 pub(super) fn needs(problem: &Problem<'_>, other: Aim) -> String {
-    format!("it is online only while {} is, and {}", aim(problem, other), missing(problem, other))
+    format!("the group depends on {}, but {}", aim(problem, other), missing(problem, other))
 }
 
-/// Nodes by name: `n1, n2 and n3`.
+/// Lists nodes by name: `n1, n2 and n3`. Longer lists are abbreviated.
 pub(super) fn names(problem: &Problem<'_>, nodes: &[NodeIx]) -> String {
     let name = |node: &NodeIx| problem.nodes[*node].name.as_str();
     match nodes {
         [] => "no node".to_owned(),
-        [one] => name(one).to_owned(),
+        [node] => name(node).to_owned(),
         [all @ .., last] if nodes.len() <= NAMED_MAX => {
             let all: Vec<&str> = all.iter().map(name).collect();
             format!("{} and {}", all.join(", "), name(last))
@@ -51,7 +51,7 @@ pub(super) fn names(problem: &Problem<'_>, nodes: &[NodeIx]) -> String {
     }
 }
 
-/// The name of a resource of a group.
+/// The name of a group's resource.
 pub(super) fn resource<'a>(
     problem: &Problem<'a>,
     ix: GroupIx,
@@ -60,17 +60,17 @@ pub(super) fn resource<'a>(
     &problem.groups[ix].resource(resource).name
 }
 
-/// When failures will be forgotten, or the resource is tried again, and how at once.
-pub(super) fn forgotten(problem: &Problem<'_>, ix: GroupIx, worn: &Worn) -> String {
-    let wait = span(worn.until_ms.saturating_sub(problem.now.unix_ms));
-    let name = resource(problem, ix, worn.resource);
-    match worn.is_tried_again {
-        true => format!("tried again in {wait}, or after `steadfast resource clear {name}`"),
-        false => format!("forgotten in {wait}, or with `steadfast resource clear {name}`"),
+/// States when the next retry is due or the oldest failure expires, and the command that clears the failures.
+pub(super) fn forgotten(problem: &Problem<'_>, ix: GroupIx, limit: &Worn) -> String {
+    let wait = span(limit.until_ms.saturating_sub(problem.now.unix_ms));
+    let name = resource(problem, ix, limit.resource);
+    match limit.is_tried_again {
+        true => format!("next retry in {wait}, or after `steadfast resource clear {name}`"),
+        false => format!("oldest failure expires in {wait}, or run `steadfast resource clear {name}`"),
     }
 }
 
-/// A span for people: the two largest units at most.
+/// Formats milliseconds with at most two units, rounded up to whole seconds.
 pub(super) fn span(ms: u64) -> String {
     let seconds = ms.div_ceil(1000);
     match (seconds / 3600, seconds / 60 % 60, seconds % 60) {

@@ -1,4 +1,4 @@
-//! Cases as plain text: a file, what is known, what is supposed to happen, and the plan.
+//! Test cases as plain text: a configuration, a view, optional hypotheses, and the expected plan.
 
 #![allow(dead_code, unreachable_pub, unused_imports, reason = "each test uses a part of it")]
 
@@ -13,19 +13,19 @@ use model::desired::ClusterSpec;
 use planner::View;
 use planner::hypothesis::Hypothesis;
 
-/// A case: the declarative file, then `--- view` with a line for everything that is known, then
-/// `--- plan` with what the planner says.
+/// A test case: the cluster configuration, then `--- view` with one line per observed fact, then `--- plan` with the
+/// expected output.
 pub struct Case {
     pub spec: ClusterSpec,
     pub view: View,
-    /// The group that everything is to be told of.
+    /// The group for which the verdict on every node is reported.
     pub explain: Option<model::GroupName>,
-    /// The text up to the plan.
+    /// The text before `--- plan`.
     pub given: String,
     pub expected: String,
 }
 
-/// Reads a case; panics, saying where, if it is none.
+/// Parses a case. Panics with the offending line if it is malformed.
 pub fn case(text: &str) -> Case {
     let (given, expected) = text.split_once("--- plan\n").unwrap_or((text, ""));
     let (file, lines) = given.split_once("--- view\n").expect("a case has a line `--- view`");
@@ -44,7 +44,7 @@ pub fn case(text: &str) -> Case {
     Case { spec, view, explain, given: given.to_owned(), expected: expected.to_owned() }
 }
 
-/// Reads a declarative file; without a section for the cluster, one is added.
+/// Parses a cluster configuration, adding a `[cluster]` section if there is none.
 pub fn spec(file: &str) -> ClusterSpec {
     let file = match file.contains("[cluster]") {
         true => file.to_owned(),

@@ -1,9 +1,9 @@
-//! A plan, as lines that a person can read and a test can compare.
+//! Formats a plan as readable text that tests can compare.
 
 use planner::Plan;
 use std::fmt::Write as _;
 
-/// The groups, with reasons; then the steps.
+/// Lists the groups with their reasons, and then the steps.
 pub fn plan_text(plan: &Plan) -> String {
     let mut out = String::new();
     for report in &plan.report.groups {

@@ -1,4 +1,4 @@
-//! Random clusters: a file that could be applied, and what is known of it.
+//! Generates random clusters: a valid configuration and a view.
 
 use super::view::NOW_MS;
 use model::desired::{
@@ -10,7 +10,7 @@ use planner::{
 };
 use std::collections::BTreeMap;
 
-/// A stream of numbers that a seed decides (SplitMix64, Vigna 2015).
+/// A seeded pseudorandom number generator (SplitMix64, Vigna 2015).
 pub struct Dice(u64);
 
 impl Dice {
@@ -31,7 +31,7 @@ impl Dice {
         (self.next() % end.max(1) as u64) as usize
     }
 
-    /// True once in so many times.
+    /// Returns `true` with a probability of 1 in `many`.
     pub fn one_in(&mut self, many: usize) -> bool {
         self.below(many) == 0
     }
@@ -41,31 +41,31 @@ impl Dice {
     }
 }
 
-/// What may be in a random cluster.
+/// The size limits and features of a random cluster.
 #[derive(Clone, Copy)]
 pub struct Kind {
     pub nodes_max: usize,
     pub groups_max: usize,
-    /// Something runs already, some of it badly.
+    /// Groups already have instances, some of them unhealthy.
     pub runs: bool,
-    /// Groups that need, follow or like each other, clones, primaries.
+    /// Groups have dependencies, colocations, affinities, clones and primaries.
     pub relations: bool,
 }
 
-/// A file.
-pub fn spec(dice: &mut Dice, kind: Kind) -> ClusterSpec {
-    let nodes = 1 + dice.below(kind.nodes_max);
-    let groups = 1 + dice.below(kind.groups_max);
-    let limited = dice.one_in(2);
+/// Generates a cluster configuration.
+pub fn spec(rng: &mut Dice, kind: Kind) -> ClusterSpec {
+    let nodes = 1 + rng.below(kind.nodes_max);
+    let groups = 1 + rng.below(kind.groups_max);
+    let limited = rng.one_in(2);
     let names: Vec<model::NodeName> = (1..=nodes).map(|n| format!("n{n}").parse().unwrap()).collect();
     let nodes = names
         .iter()
         .map(|name| NodeSpec {
             name: name.clone(),
-            failure_domain: dice.one_in(2).then(|| format!("d{}", 1 + dice.below(2)).parse().unwrap()),
+            failure_domain: rng.one_in(2).then(|| format!("d{}", 1 + rng.below(2)).parse().unwrap()),
             attributes: BTreeMap::new(),
-            capacity: match limited && !dice.one_in(4) {
-                true => BTreeMap::from([("memory".to_owned(), 4 + dice.below(8) as u64)]),
+            capacity: match limited && !rng.one_in(4) {
+                true => BTreeMap::from([("memory".to_owned(), 4 + rng.below(8) as u64)]),
                 false => BTreeMap::new(),
             },
             fence: Vec::new(),
@@ -73,128 +73,128 @@ pub fn spec(dice: &mut Dice, kind: Kind) -> ClusterSpec {
         .collect();
     let mut spec = ClusterSpec { nodes, ..ClusterSpec::default() };
     for number in 0..groups {
-        let group = group(dice, kind, &names, &spec.groups, number, limited);
+        let group = group(rng, kind, &names, &spec.groups, number, limited);
         spec.groups.push(group);
     }
-    if kind.relations && dice.one_in(3) {
-        wish_in_circles(dice, &mut spec.groups);
+    if kind.relations && rng.one_in(3) {
+        wish_in_circles(rng, &mut spec.groups);
     }
-    if kind.relations && dice.one_in(5) && groups > 1 {
+    if kind.relations && rng.one_in(5) && groups > 1 {
         spec.one_at_a_time = vec![spec.groups.iter().map(|group| group.name.clone()).collect()];
     }
     spec
 }
 
-/// Wishes may go in circles, and so may also be about a group that comes later in the file.
-fn wish_in_circles(dice: &mut Dice, groups: &mut [GroupSpec]) {
-    for place in 0..groups.len() {
-        let other = groups[dice.below(groups.len())].name.clone();
-        let policy = &mut groups[place].policy;
-        match dice.below(4) {
-            _ if groups[place].name == other => {}
+/// Adds preferences that may form cycles, and may therefore refer to groups later in the configuration.
+fn wish_in_circles(rng: &mut Dice, groups: &mut [GroupSpec]) {
+    for index in 0..groups.len() {
+        let other = groups[rng.below(groups.len())].name.clone();
+        let policy = &mut groups[index].policy;
+        match rng.below(4) {
+            _ if groups[index].name == other => {}
             0 => drop(
-                policy.near.insert(Target { group: other, primary: false }, dice.below(200) as i32 - 100),
+                policy.near.insert(Target { group: other, primary: false }, rng.below(200) as i32 - 100),
             ),
             1 => policy.prefer_after = vec![other],
-            2 if !groups[place].anti_affinity.contains(&other) => groups[place].anti_affinity.push(other),
+            2 if !groups[index].anti_affinity.contains(&other) => groups[index].anti_affinity.push(other),
             _ => {}
         }
     }
 }
 
 fn group(
-    dice: &mut Dice,
+    rng: &mut Dice,
     kind: Kind,
     nodes: &[model::NodeName],
     before: &[GroupSpec],
     number: usize,
     limited: bool,
 ) -> GroupSpec {
-    let some = |dice: &mut Dice| -> Vec<model::NodeName> {
-        nodes.iter().filter(|_| !dice.one_in(3)).cloned().collect()
+    let some = |rng: &mut Dice| -> Vec<model::NodeName> {
+        nodes.iter().filter(|_| !rng.one_in(3)).cloned().collect()
     };
     let mut policy = GroupPolicy::default();
-    if dice.one_in(3) {
-        policy.priority = dice.below(3) as i32;
+    if rng.one_in(3) {
+        policy.priority = rng.below(3) as i32;
     }
     if limited {
-        policy.uses = BTreeMap::from([("memory".to_owned(), 1 + dice.below(6) as u64)]);
+        policy.uses = BTreeMap::from([("memory".to_owned(), 1 + rng.below(6) as u64)]);
     }
-    if dice.one_in(3) {
-        policy.scores = BTreeMap::from([(dice.pick(nodes).clone(), dice.below(200) as i32 - 100)]);
+    if rng.one_in(3) {
+        policy.scores = BTreeMap::from([(rng.pick(nodes).clone(), rng.below(200) as i32 - 100)]);
     }
-    if dice.one_in(4) {
-        policy.stickiness = dice.below(100) as i32;
+    if rng.one_in(4) {
+        policy.stickiness = rng.below(100) as i32;
     }
-    if dice.one_in(6) {
-        policy.restarts = Some(Limit { max: dice.below(2) as u32, within_ms: 900_000 });
+    if rng.one_in(6) {
+        policy.restarts = Some(Limit { max: rng.below(2) as u32, within_ms: 900_000 });
     }
-    let target = |dice: &mut Dice| {
-        let other: &GroupSpec = dice.pick(before);
-        let primary = other.policy.clones.is_some_and(|clones| clones.primaries > 0) && dice.one_in(2);
+    let target = |rng: &mut Dice| {
+        let other: &GroupSpec = rng.pick(before);
+        let primary = other.policy.clones.is_some_and(|clones| clones.primaries > 0) && rng.one_in(2);
         Target { group: other.name.clone(), primary }
     };
-    if !before.is_empty() && dice.one_in(4) {
-        policy.never_with = vec![target(dice)];
-        if dice.one_in(4) {
+    if !before.is_empty() && rng.one_in(4) {
+        policy.never_with = vec![target(rng)];
+        if rng.one_in(4) {
             policy.apart_by = Place::FailureDomain;
         }
     }
     if kind.relations && !before.is_empty() {
-        if dice.one_in(4) && policy.never_with.is_empty() {
-            policy.runs_with = vec![target(dice)];
+        if rng.one_in(4) && policy.never_with.is_empty() {
+            policy.runs_with = vec![target(rng)];
         }
-        if dice.one_in(4) {
-            policy.start_after = vec![match dice.one_in(2) {
-                true => AnyOf::One(target(dice)),
-                false => AnyOf::Any(vec![target(dice), target(dice)]),
+        if rng.one_in(4) {
+            policy.start_after = vec![match rng.one_in(2) {
+                true => AnyOf::One(target(rng)),
+                false => AnyOf::Any(vec![target(rng), target(rng)]),
             }];
         }
-        if dice.one_in(4) {
-            policy.near = BTreeMap::from([(target(dice), dice.below(200) as i32 - 100)]);
+        if rng.one_in(4) {
+            policy.near = BTreeMap::from([(target(rng), rng.below(200) as i32 - 100)]);
         }
-        if dice.one_in(6) {
-            policy.prefer_after = vec![target(dice).group];
+        if rng.one_in(6) {
+            policy.prefer_after = vec![target(rng).group];
         }
     }
-    if kind.relations && dice.one_in(5) {
+    if kind.relations && rng.one_in(5) {
         policy.clones = Some(Clones {
-            max: dice.one_in(2).then(|| 1 + dice.below(3) as u32),
+            max: rng.one_in(2).then(|| 1 + rng.below(3) as u32),
             min: 1,
-            interleave: dice.one_in(2),
-            one_by_one: dice.one_in(3),
-            primaries: dice.below(2) as u32,
+            interleave: rng.one_in(2),
+            one_by_one: rng.one_in(3),
+            primaries: rng.below(2) as u32,
         });
     }
-    let resources = 1 + dice.below(3);
+    let resources = 1 + rng.below(3);
     let mut group = GroupSpec {
         name: format!("g{number}").parse().unwrap(),
         description: None,
-        preferred_owners: if dice.one_in(3) { some(dice) } else { Vec::new() },
-        possible_owners: if dice.one_in(3) { some(dice) } else { Vec::new() },
-        anti_affinity: match kind.relations && !before.is_empty() && dice.one_in(5) {
-            true => vec![dice.pick(before).name.clone()],
+        preferred_owners: if rng.one_in(3) { some(rng) } else { Vec::new() },
+        possible_owners: if rng.one_in(3) { some(rng) } else { Vec::new() },
+        anti_affinity: match kind.relations && !before.is_empty() && rng.one_in(5) {
+            true => vec![rng.pick(before).name.clone()],
             false => Vec::new(),
         },
-        failback: *dice.pick(&[Failback::Never, Failback::Never, Failback::Immediate]),
+        failback: *rng.pick(&[Failback::Never, Failback::Never, Failback::Immediate]),
         policy,
         resources: Vec::new(),
     };
-    for place in 0..resources {
-        let earlier: Vec<model::ResourceName> = group.resources.iter().map(|one| one.name.clone()).collect();
-        let one = resource(dice, place, &earlier);
-        group.resources.push(one);
+    for index in 0..resources {
+        let earlier: Vec<model::ResourceName> = group.resources.iter().map(|spec| spec.name.clone()).collect();
+        let spec = resource(rng, index, &earlier);
+        group.resources.push(spec);
     }
     group
 }
 
-fn resource(dice: &mut Dice, place: usize, earlier: &[model::ResourceName]) -> ResourceSpec {
-    let depends_on = match (earlier, dice.below(4)) {
+fn resource(rng: &mut Dice, index: usize, earlier: &[model::ResourceName]) -> ResourceSpec {
+    let depends_on = match (earlier, rng.below(4)) {
         ([], _) | (_, 0) => Vec::new(),
         (earlier, 1) => vec![AnyOf::Any(earlier.to_vec())],
-        (earlier, _) => vec![AnyOf::One(dice.pick(earlier).clone())],
+        (earlier, _) => vec![AnyOf::One(rng.pick(earlier).clone())],
     };
-    let on_fail = match dice.below(12) {
+    let on_fail = match rng.below(12) {
         0 => OnFail::Failover,
         1 => OnFail::Ignore,
         2 => OnFail::Stop,
@@ -203,26 +203,26 @@ fn resource(dice: &mut Dice, place: usize, earlier: &[model::ResourceName]) -> R
         _ => OnFail::Restart,
     };
     ResourceSpec {
-        name: format!("r{place}").parse().unwrap(),
-        kind: dice.pick(&["dummy", "process", "ocf:heartbeat:Dummy"]).parse().unwrap(),
+        name: format!("r{index}").parse().unwrap(),
+        kind: rng.pick(&["dummy", "process", "ocf:heartbeat:Dummy"]).parse().unwrap(),
         depends_on,
         exclusive: Exclusive::None,
         policy: ResourcePolicy {
             on_fail,
-            optional: dice.one_in(12),
-            unmanaged: dice.one_in(25),
+            optional: rng.one_in(12),
+            unmanaged: rng.one_in(25),
             ..ResourcePolicy::default()
         },
         parameters: BTreeMap::new(),
     }
 }
 
-/// What is known.
-pub fn view(dice: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
+/// Generates a view for a configuration.
+pub fn view(rng: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
     let nodes = spec.nodes.iter().map(|node| NodeView {
-        standing: match dice.below(10) {
+        standing: match rng.below(10) {
             0 => Standing::Down,
-            1 => *dice.pick(&[
+            1 => *rng.pick(&[
                 Standing::Draining,
                 Standing::Paused,
                 Standing::Isolated,
@@ -231,12 +231,12 @@ pub fn view(dice: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
             ]),
             _ => Standing::Up,
         },
-        not_ready: match dice.one_in(8) {
+        not_ready: match rng.one_in(8) {
             true => vec![NotReady {
-                kind: dice.pick(&["dummy", "process"]).parse().unwrap(),
+                kind: rng.pick(&["dummy", "process"]).parse().unwrap(),
                 resource: None,
                 reason: "broken".to_owned(),
-                degree: *dice.pick(&[Degree::Unable, Degree::NotReady, Degree::NotReady, Degree::Lowered]),
+                degree: *rng.pick(&[Degree::Unable, Degree::NotReady, Degree::NotReady, Degree::Lowered]),
             }],
             false => Vec::new(),
         },
@@ -248,72 +248,72 @@ pub fn view(dice: &mut Dice, spec: &ClusterSpec, kind: Kind) -> View {
         now: Now { unix_ms: NOW_MS, hour: 12, ..Now::default() },
         nodes: nodes.collect(),
         groups: BTreeMap::new(),
-        old_defaults: dice.one_in(4),
+        old_defaults: rng.one_in(4),
         witness: BTreeMap::new(),
     };
     if kind.runs {
         for group in &spec.groups {
-            let known = random_group_view(dice, spec, group);
+            let known = random_group_view(rng, spec, group);
             view.groups.insert(group.name.clone(), known);
         }
     }
     view
 }
 
-fn random_group_view(dice: &mut Dice, spec: &ClusterSpec, group: &GroupSpec) -> GroupView {
+fn random_group_view(rng: &mut Dice, spec: &ClusterSpec, group: &GroupSpec) -> GroupView {
     let mut known = GroupView {
-        wanted_offline: dice.one_in(15),
-        maintenance: dice.one_in(20),
-        asked: dice.one_in(15).then(|| dice.pick(&spec.nodes).name.clone()),
+        wanted_offline: rng.one_in(15),
+        maintenance: rng.one_in(20),
+        asked: rng.one_in(15).then(|| rng.pick(&spec.nodes).name.clone()),
         ..GroupView::default()
     };
-    let copies = match (&group.policy.clones, dice.below(5)) {
+    let copies = match (&group.policy.clones, rng.below(5)) {
         (_, 0) => 0,
         (Some(_), more) => more.min(spec.nodes.len()),
-        (None, 4) if spec.nodes.len() > 1 && dice.one_in(5) => 2,
+        (None, 4) if spec.nodes.len() > 1 && rng.one_in(5) => 2,
         (None, _) => 1,
     };
-    let first = dice.below(spec.nodes.len());
+    let first = rng.below(spec.nodes.len());
     let primaries = group.policy.clones.map_or(0, |clones| clones.primaries as usize);
-    for place in 0..copies {
-        let node = spec.nodes[(first + place) % spec.nodes.len()].name.clone();
-        let resources = group.resources.iter().map(|one| {
-            let state = match dice.below(20) {
+    for index in 0..copies {
+        let node = spec.nodes[(first + index) % spec.nodes.len()].name.clone();
+        let resources = group.resources.iter().map(|spec| {
+            let state = match rng.below(20) {
                 0 => State::Offline,
                 1 => State::Failed,
                 2 => State::Changed,
                 3 => State::Starting,
                 4 => State::Stopping,
-                5 if dice.one_in(3) => State::StopFailed,
+                5 if rng.one_in(3) => State::StopFailed,
                 _ => State::Online,
             };
-            (one.name.clone(), state)
+            (spec.name.clone(), state)
         });
         let resources: BTreeMap<_, _> = resources.collect();
         for (name, state) in &resources {
             if *state == State::Failed {
-                let one = Failure {
+                let failure = Failure {
                     resource: name.clone(),
                     node: node.clone(),
                     at_ms: NOW_MS - 1000,
-                    at_start: dice.one_in(3),
+                    at_start: rng.one_in(3),
                 };
-                let times = 1 + dice.below(5);
-                known.failures.extend(std::iter::repeat_n(one, times));
+                let times = 1 + rng.below(5);
+                known.failures.extend(std::iter::repeat_n(failure, times));
             }
         }
-        let primary = place < primaries && dice.one_in(2);
+        let primary = index < primaries && rng.one_in(2);
         known.copies.push(CopyView {
             node,
-            owned: group.policy.clones.is_some() || place == 0,
-            takeover: match dice.below(6) {
-                0 => Takeover::Never("nothing guards it".to_owned()),
+            owned: group.policy.clones.is_some() || index == 0,
+            takeover: match rng.below(6) {
+                0 => Takeover::Never("no watchdog or fence device".to_owned()),
                 1 => Takeover::At(NOW_MS + 2000),
                 _ => Takeover::Now,
             },
             primary,
-            chosen: !primary && place < primaries && dice.one_in(4),
-            promotion: (primaries > 0 && !dice.one_in(3)).then(|| dice.below(100) as i32),
+            chosen: !primary && index < primaries && rng.one_in(4),
+            promotion: (primaries > 0 && !rng.one_in(3)).then(|| rng.below(100) as i32),
             resources,
         });
     }

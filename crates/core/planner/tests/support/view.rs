@@ -1,26 +1,26 @@
-//! Reads a view from lines:
+//! Parses a view from lines of text:
 //!
 //! ```text
-//! now 2026-11-22 sun 14                  the local date, day and hour; the moment is always 100000 s
-//! nodes n1 n2 n3                         members, in the order of joining
+//! now 2026-11-22 sun 14                  the local date, day and hour; the Unix time is always 100000 s
+//! nodes n1 n2 n3                         the members, in join order
 //! node n2 down                           or paused, draining, maintenance, joining, isolated
 //! node n2 attribute ssd=yes
-//! node n2 network 1 10.0.0.2           its address on a network
-//! node n2 not ready: TYPE why            everything of a type
+//! node n2 network 1 10.0.0.2             the node's address on a network
+//! node n2 not ready: TYPE why            all resources of a type
 //! node n2 not ready: TYPE web/ip why     one resource
-//! node n2 not ready: TYPE foreign: why   it is not what was validated; `lowered:`, others go before
-//! web on n1                              it owns it, and all of it is online
-//! web on n1: ip online, site failed      what is not named is offline
-//! web strays n1: …                       it runs there, and the node does not own it
+//! node n2 not ready: TYPE foreign: why   differs from the baseline; with `lowered:`, other nodes are preferred
+//! web on n1                              n1 owns the group, and all resources are online
+//! web on n1: ip online, site failed      resources that are not listed are offline
+//! web strays n1: …                       the group runs on n1, which does not own it
 //! web on n1 primary, web on n1 promotion 100
-//! web on n1 until +5s                    it may be taken over in 5 s
-//! web on n1 held: why                    nobody knows when
+//! web on n1 until +5s                    takeover is allowed in 5 s
+//! web on n1 held: why                    takeover is blocked indefinitely
 //! web offline, web maintenance, web asked n2
-//! web failed ip n1 4 times               a second ago; `at start` may follow, or `20s ago`
+//! web failed ip n1 4 times               one second ago; `at start` or `20s ago` may follow
 //! web failovers 2
 //! web added n1 cache                     added while the group ran there
 //! if node:n1=down                        a hypothesis
-//! explain web                            with everything that was considered
+//! explain web                            report the verdict on every node
 //! ```
 
 use model::desired::ClusterSpec;
@@ -29,16 +29,16 @@ use planner::{
 };
 use std::collections::BTreeMap;
 
-/// The moment of every case.
+/// The time of every case, in Unix milliseconds.
 pub const NOW_MS: u64 = 100_000_000;
 
-/// Reads what is known.
+/// Parses the lines of a view. Panics on an unrecognized line.
 pub fn view(spec: &ClusterSpec, lines: &str) -> View {
     let now = Now { unix_ms: NOW_MS, hour: 12, ..Now::default() };
     let mut view = View { now, ..View::default() };
     for line in lines.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let read = read(spec, &mut view, line);
-        read.unwrap_or_else(|| panic!("a line that says nothing known: {line}"));
+        read.unwrap_or_else(|| panic!("unrecognized view line: {line}"));
     }
     view
 }
@@ -50,7 +50,7 @@ fn read(spec: &ClusterSpec, view: &mut View, line: &str) -> Option<()> {
         ["now", date, day, hour] => {
             let days = model::desired::Day::ALL;
             view.now.date = date.parse().ok()?;
-            view.now.day = days.into_iter().find(|one| one.as_str() == *day)?;
+            view.now.day = days.into_iter().find(|weekday| weekday.as_str() == *day)?;
             view.now.hour = hour.parse().ok()?;
         }
         ["nodes", names @ ..] => view.nodes.extend(
@@ -107,7 +107,7 @@ fn node(view: &mut View, name: &str, rest: &[&str], line: &str) -> Option<()> {
     Some(())
 }
 
-/// Of a group that the file does not have, every resource is named.
+/// Parses a line about a group. If the group is not in the configuration, the line must list its resources.
 fn group(
     spec: Option<&model::desired::GroupSpec>,
     known: &mut GroupView,
@@ -122,7 +122,7 @@ fn group(
         ["added", node, resources @ ..] => {
             known.added.insert(
                 node.parse().ok()?,
-                resources.iter().map(|it| it.parse().ok()).collect::<Option<_>>()?,
+                resources.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?,
             );
         }
         ["failovers", count] => known.failovers = vec![NOW_MS - 1_000; count.parse().ok()?],
@@ -131,13 +131,13 @@ fn group(
                 [span, "ago"] => span.strip_suffix('s')?.parse().ok()?,
                 _ => 1,
             };
-            let one = Failure {
+            let failure = Failure {
                 resource: resource.parse().ok()?,
                 node: node.parse().ok()?,
                 at_ms: NOW_MS - ago_s * 1_000,
                 at_start: when == ["at", "start"],
             };
-            known.failures.extend(std::iter::repeat_n(one, count.parse().ok()?));
+            known.failures.extend(std::iter::repeat_n(failure, count.parse().ok()?));
         }
         [how @ ("on" | "strays"), place, ..] => {
             let (head, states) = match line.split_once(": ") {
@@ -145,7 +145,7 @@ fn group(
                 _ => (line, None),
             };
             let node = place.trim_end_matches(':');
-            let mut copy = CopyView {
+            let mut instance = CopyView {
                 node: node.parse().ok()?,
                 owned: *how == "on",
                 takeover: Takeover::Now,
@@ -157,22 +157,22 @@ fn group(
             let head: Vec<&str> = head.split_whitespace().collect();
             for pair in head.windows(2) {
                 match pair {
-                    ["promotion", score] => copy.promotion = Some(score.parse().ok()?),
+                    ["promotion", score] => instance.promotion = Some(score.parse().ok()?),
                     ["until", span] => {
                         let seconds: u64 = span.strip_prefix('+')?.strip_suffix('s')?.parse().ok()?;
-                        copy.takeover = Takeover::At(NOW_MS + seconds * 1000);
+                        instance.takeover = Takeover::At(NOW_MS + seconds * 1000);
                     }
                     _ => {}
                 }
             }
             if let Some((_, why)) = line.split_once(" held: ") {
-                copy.takeover = Takeover::Never(why.to_owned());
+                instance.takeover = Takeover::Never(why.to_owned());
             }
-            copy.resources = match states {
-                None => spec?.resources.iter().map(|one| (one.name.clone(), State::Online)).collect(),
+            instance.resources = match states {
+                None => spec?.resources.iter().map(|resource| (resource.name.clone(), State::Online)).collect(),
                 Some(states) => states.split(", ").map(state).collect::<Option<_>>()?,
             };
-            known.copies.push(copy);
+            known.copies.push(instance);
         }
         _ => return None,
     }
