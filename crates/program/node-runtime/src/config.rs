@@ -1,7 +1,6 @@
-//! `steadfast.toml`: the node's own file, only what must be known before the cluster is.
+//! The node configuration (`steadfast.toml`): the settings that are needed before the node has joined a cluster.
 //!
-//! Everything else is in the cluster database, so that it is the same on every node and cannot
-//! be forgotten on one.
+//! All other settings are in the cluster database, so they are identical on every node and cannot be missed on one.
 
 use model::desired::parse_duration;
 use model::{AbsolutePath, Endpoint, NodeName};
@@ -10,58 +9,58 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The node's own configuration.
+/// The node configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// This node's name.
     pub node: NodeName,
-    /// Where its files live.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Its local socket.
+    /// The path of the local API socket.
     pub socket: PathBuf,
-    /// Where it serves: one endpoint per network, all on one port, the one in `listen` first.
+    /// The listen endpoints: one per network, all on the same port, with `listen` first.
     pub endpoints: Vec<Endpoint>,
-    /// The watchdog that restarts it, if it has one.
+    /// The watchdog settings, if a watchdog is to be used.
     pub watchdog: Option<Watchdog>,
-    /// DNS names under which browsers reach it.
+    /// The DNS names under which browsers reach the console.
     pub console_names: Vec<String>,
-    /// A PEM file with the administrator's own certificate chain and key for browsers.
+    /// A PEM file with a certificate chain and key for the console, provided by the administrator.
     pub console_certificate: Option<PathBuf>,
 }
 
-/// A watchdog.
+/// The watchdog settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Watchdog {
-    /// Its device; none: the first that can be used.
+    /// The device path; `None` selects the first usable device.
     pub device: Option<PathBuf>,
-    /// Its time-out; nothing: what the profile's timers come to.
+    /// The timeout; `None` derives it from the timers of the profile.
     pub timeout: Option<Duration>,
-    /// Nobody asked for it: a machine without one is no problem.
+    /// The watchdog was not configured explicitly, so a missing device raises no alarm.
     pub is_default: bool,
 }
 
 impl Watchdog {
-    /// The device in messages.
+    /// The device as it appears in messages.
     #[must_use]
     pub fn shown_device(&self) -> &Path {
-        self.device.as_deref().unwrap_or(Path::new("any watchdog"))
+        self.device.as_deref().unwrap_or(Path::new("(auto-detected)"))
     }
 }
 
-/// The variable with which the packaged unit asks for a watchdog where the node's file does not mention any.
+/// The environment variable with which the packaged unit enables a watchdog if the node configuration sets none.
 const BY_DEFAULT: &str = "STEADFAST_WATCHDOG";
 
-/// Files by which a container is known.
+/// Files whose existence indicates a container.
 const OF_CONTAINERS: [&str; 3] = ["/run/systemd/container", "/run/.containerenv", "/.dockerenv"];
 
-/// The watchdog of a node whose file does not mention any.
+/// The watchdog to use if the node configuration has no `watchdog` key.
 fn default_watchdog() -> Option<Watchdog> {
-    let is_asked_for = std::env::var(BY_DEFAULT).is_ok_and(|value| value == "auto");
+    let is_enabled = std::env::var(BY_DEFAULT).is_ok_and(|value| value == "auto");
     let is_container = || OF_CONTAINERS.iter().any(|path| Path::new(path).exists());
-    (is_asked_for && !is_container()).then(|| Watchdog { is_default: true, ..Watchdog::default() })
+    (is_enabled && !is_container()).then(|| Watchdog { is_default: true, ..Watchdog::default() })
 }
 
-/// The word of the file about a watchdog.
+/// The value of the `watchdog` key.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
 enum WatchdogChoice {
@@ -80,32 +79,32 @@ impl TryFrom<String> for WatchdogChoice {
             path => path
                 .parse()
                 .map(Self::Device)
-                .map_err(|error| format!("{error}; or say `auto` for any watchdog, `off` for none")),
+                .map_err(|error| format!("{error}; or use `auto` to detect a watchdog, or `off` for none")),
         }
     }
 }
 
-/// Why the file cannot be used. The message holds file, line, column and what was expected.
+/// An error in loading the node configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error(
-        "cannot read {path}: {source}; name another one with --config FILE, or create it (see the README)"
+        "cannot read {path}: {source}; create the file (see the README), or specify another with --config FILE"
     )]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// It is not valid.
+    /// The file is invalid. The message gives the position and what was expected.
     #[error("{path}:{line}:{column}: {message}")]
     Invalid {
         /// The file.
         path: PathBuf,
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// From 1, in characters.
+        /// The column in characters, starting at 1.
         column: usize,
         /// The problem.
         message: String,
@@ -145,7 +144,7 @@ impl TryFrom<String> for DnsName {
     }
 }
 
-/// Whole seconds, as watchdogs count.
+/// A duration in whole seconds, the resolution of watchdog devices.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
 struct Seconds(Duration);
@@ -154,19 +153,19 @@ impl TryFrom<String> for Seconds {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let whole = |span: &Duration| span.subsec_nanos() == 0 && (1..=600).contains(&span.as_secs());
-        let span = parse_duration(&text).filter(whole);
-        span.map(Self).ok_or_else(|| format!("`{text}` is not a time-out in whole seconds, `1s` to `600s`"))
+        let is_valid = |span: &Duration| span.subsec_nanos() == 0 && (1..=600).contains(&span.as_secs());
+        let span = parse_duration(&text).filter(is_valid);
+        span.map(Self).ok_or_else(|| format!("`{text}` is not a timeout in whole seconds, `1s` to `600s`"))
     }
 }
 
 fn chosen_watchdog(
     choice: Option<WatchdogChoice>,
     timeout: Option<Duration>,
-    usual: Option<Watchdog>,
+    default_config: Option<Watchdog>,
 ) -> Option<Watchdog> {
     match choice {
-        None => usual.map(|usual| Watchdog { timeout, ..usual }),
+        None => default_config.map(|default_config| Watchdog { timeout, ..default_config }),
         Some(WatchdogChoice::Off) => None,
         Some(WatchdogChoice::Auto) => Some(Watchdog { timeout, ..Watchdog::default() }),
         Some(WatchdogChoice::Device(path)) => {
@@ -176,30 +175,30 @@ fn chosen_watchdog(
 }
 
 fn default_data_dir() -> AbsolutePath {
-    "/var/lib/steadfast".parse().expect("a constant, covered by a test")
+    "/var/lib/steadfast".parse().expect("the default data directory is an absolute path")
 }
 
 fn default_socket() -> AbsolutePath {
-    "/run/steadfast/steadfast.sock".parse().expect("a constant, covered by a test")
+    "/run/steadfast/steadfast.sock".parse().expect("the default socket is an absolute path")
 }
 
 impl Config {
-    /// Reads the node's file.
+    /// Reads and parses the node configuration.
     ///
     /// # Errors
-    /// [`ConfigError`].
+    /// Fails if the file cannot be read or is invalid.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
         Self::parse_with(&text, path, default_watchdog())
     }
 
-    /// Reads its text; `path` is for the message.
+    /// Parses a node configuration, without a default watchdog. `path` is used only in error messages.
     pub fn parse(text: &str, path: &Path) -> Result<Self, ConfigError> {
         Self::parse_with(text, path, None)
     }
 
-    fn parse_with(text: &str, path: &Path, usual: Option<Watchdog>) -> Result<Self, ConfigError> {
+    fn parse_with(text: &str, path: &Path, default_config: Option<Watchdog>) -> Result<Self, ConfigError> {
         let invalid = |at: usize, message: String| {
             let before = &text[..text.floor_char_boundary(at)];
             let line = before.matches('\n').count() + 1;
@@ -207,7 +206,7 @@ impl Config {
             ConfigError::Invalid { path: path.to_owned(), line, column, message }
         };
         if let Some(at) = declaration::too_deep(text) {
-            return Err(invalid(at, "too many brackets are open here".to_owned()));
+            return Err(invalid(at, "brackets are nested too deeply".to_owned()));
         }
         let file: File = toml::from_str(text).map_err(|error| {
             let at = error.span().map_or(0, |span| span.start);
@@ -226,13 +225,13 @@ impl Config {
             return Err(invalid(at, format!("`networks` must include the address of `listen`, {ip}")));
         }
         if endpoints.len() > 8 {
-            return Err(invalid(0, "at most 8 networks".to_owned()));
+            return Err(invalid(0, "at most 8 networks are supported".to_owned()));
         }
         let timeout = file.watchdog_timeout.map(|timeout| timeout.0);
-        let watchdog = chosen_watchdog(file.watchdog, timeout, usual);
+        let watchdog = chosen_watchdog(file.watchdog, timeout, default_config);
         if watchdog.is_none() && timeout.is_some() {
             let at = text.find("watchdog_timeout").unwrap_or(0);
-            return Err(invalid(at, "`watchdog_timeout` is of a `watchdog`, which is not given".to_owned()));
+            return Err(invalid(at, "`watchdog_timeout` requires a `watchdog`".to_owned()));
         }
         Ok(Self {
             node: file.node,
@@ -293,12 +292,12 @@ mod tests {
 
     #[test]
     fn the_default_watchdog_can_be_turned_off_and_keeps_the_time_out_of_the_file() {
-        let usual = || Some(Watchdog { is_default: true, ..Watchdog::default() });
+        let default_config = || Some(Watchdog { is_default: true, ..Watchdog::default() });
         let with = |lines: &str| {
             let text = format!("node = \"n1\"\nlisten = \"127.0.0.1:7400\"\n{lines}");
-            Config::parse_with(&text, Path::new("steadfast.toml"), usual()).unwrap().watchdog
+            Config::parse_with(&text, Path::new("steadfast.toml"), default_config()).unwrap().watchdog
         };
-        assert_eq!(with(""), usual());
+        assert_eq!(with(""), default_config());
         assert_eq!(with("watchdog = \"off\""), None);
         assert_eq!(with("watchdog_timeout = \"7s\"").unwrap().timeout, Some(Duration::from_secs(7)));
     }

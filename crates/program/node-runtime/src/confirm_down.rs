@@ -1,4 +1,4 @@
-//! `steadfast node confirm-down`: frees the groups of a member, current or evicted, that an administrator knows to be off.
+//! `steadfast node confirm-down`: releases the groups of a current or evicted member that is known to be powered off.
 
 use crate::node::Node;
 use crate::problems::rejected;
@@ -9,7 +9,7 @@ use lease::Wait;
 use model::NodeName;
 use model::stored::{Actor, ClusterState, Command, Rejection};
 
-/// The member that `name` means, and the name under which it is shown.
+/// Resolves `name` to a member, and returns the member with its display name.
 fn find(node: &Node, state: &ClusterState, name: &NodeName) -> Result<(DownMember, NodeName), Problem> {
     let found = former_members::down_member(
         state,
@@ -20,23 +20,23 @@ fn find(node: &Node, state: &ClusterState, name: &NodeName) -> Result<(DownMembe
     let member = found.map_err(|refusal| match refusal {
         ConfirmRefusal::Unknown => rejected(&Rejection::UnknownNode { name: name.to_string() }),
         ConfirmRefusal::IsUp(name) => {
-            Problem::new(ProblemKind::Conflict, format!("node {name} is not down: it is heard from"))
+            Problem::new(ProblemKind::Conflict, format!("node {name} is not down: it is sending heartbeats"))
                 .next(format!("steadfast node drain {name}"))
         }
         ConfirmRefusal::Ambiguous(names) => {
             let text =
-                format!("several machines that are or were called {name} hold groups; nothing was freed");
+                format!("several current or former members named {name} own groups; no group was released");
             let commands: Vec<_> =
                 names.iter().map(|name| format!("steadfast node confirm-down {name}")).collect();
             Problem::new(ProblemKind::Conflict, text)
-                .next(format!("for each that is off: {}", commands.join("; ")))
+                .next(format!("for each one that is powered off: {}", commands.join("; ")))
         }
     })?;
-    let shown = match &member {
+    let display_name = match &member {
         DownMember::Current(name) => name.clone(),
         DownMember::Former(id) => former_members::display_name(state, *id).unwrap_or_else(|| name.clone()),
     };
-    Ok((member, shown))
+    Ok((member, display_name))
 }
 
 /// The member that [`confirm_down`] would apply to, under the name that plans use.
@@ -47,27 +47,26 @@ pub fn target(node: &Node, name: &NodeName) -> Result<NodeName, Problem> {
     Ok(find(node, &node.state(), name)?.1)
 }
 
-/// Frees the groups of the member that `name` means.
+/// Releases the groups of the member with this name.
 ///
 /// # Errors
 /// [`Problem`]: as for [`target`], or the change was not written.
 pub async fn confirm_down(node: &Node, actor: Actor, name: &NodeName) -> Result<Changed, Problem> {
     let state = node.state();
-    let (member, shown) = find(node, &state, name)?;
+    let (member, display_name) = find(node, &state, name)?;
     let DownMember::Former(id) = member else {
-        crate::third_vote::fence_vote::confirm_off(node, &shown).await?;
-        let text = format!("node {shown} is confirmed to be down; what it had is free");
-        let written = node.write(actor, Command::ConfirmDown { node: shown, incarnation: None }).await?;
+        crate::third_vote::fence_vote::confirm_off(node, &display_name).await?;
+        let text = format!("node {display_name} is confirmed down; its groups are released");
+        let written = node.write(actor, Command::ConfirmDown { node: display_name, incarnation: None }).await?;
         return Ok(Changed { revision: written.revision.0, text });
     };
-    // `ConfirmDown` selects a member by name. `Release` selects it by number, and means the same in every protocol.
+    // `ConfirmDown` selects a member by name. `Release` selects it by ID, and means the same in every protocol.
     let copies = former_members::held_groups(&state, id);
     let groups: Vec<&str> = copies.iter().map(|(group, _)| group.as_str()).collect();
     let groups = if groups.is_empty() { "none".to_owned() } else { groups.join(", ") };
     let by = actor.to_string();
     let written = node.write(actor, Command::Release { node: id, copies }).await?;
-    let text =
-        format!("the evicted node {shown} is confirmed to be down; groups that are free now: {groups}");
-    node.log.raise(events::NodeConfirmedDown { node: shown, groups, by });
+    let text = format!("evicted node {display_name} is confirmed down; released groups: {groups}");
+    node.log.raise(events::NodeConfirmedDown { node: display_name, groups, by });
     Ok(Changed { revision: written.revision.0, text })
 }

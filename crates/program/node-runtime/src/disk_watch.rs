@@ -1,7 +1,7 @@
-//! Watches the free space for the data directory, and keeps the cluster from depending on a disk that is nearly full.
+//! Monitors the free space of the data directory, and keeps the cluster from depending on a nearly full disk.
 //!
-//! A node whose disk is full stops its database. So a leader hands over at the warning, while it can still write the
-//! change of voters. Of two nodes without a third vote, the only vote moves with the leadership.
+//! A node whose disk is full stops its database. A leader therefore transfers leadership at the warning threshold,
+//! while it can still write the voter change. With two nodes and no tiebreaker, the only vote moves with leadership.
 
 use crate::node::Node;
 use model::NodeId;
@@ -19,23 +19,23 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A successor needs this many more free bytes, so that two nodes that are both low on space do not hand over back and
-/// forth.
+/// A successor needs this many more free bytes, so that leadership does not alternate between two nodes that are both
+/// low on space.
 const SUCCESSOR_MARGIN: u64 = 16 << 20;
 
-/// Watches the free space, for ever.
+/// Monitors the free space. Never returns.
 pub(crate) async fn watch(node: Arc<Node>) {
     let path = node.dir.path().display().to_string();
-    let mut short = false;
+    let mut is_low = false;
     loop {
         if let Some(free) = free_bytes(node.dir.path()) {
             let free_mib = free >> 20;
-            if !short && free < NEARLY_FULL {
-                short = true;
+            if !is_low && free < NEARLY_FULL {
+                is_low = true;
                 let needed_mib = NEARLY_FULL >> 20;
                 node.log.raise(events::DiskNearlyFull { path: path.clone(), free_mib, needed_mib });
-            } else if short && free >= NEARLY_FULL {
-                short = false;
+            } else if is_low && free >= NEARLY_FULL {
+                is_low = false;
                 node.log.raise(events::DiskSpaceBack { path: path.clone(), free_mib });
             }
             if node.id().is_some() && node.quorum().leader == node.id() {
@@ -47,7 +47,7 @@ pub(crate) async fn watch(node: Arc<Node>) {
     }
 }
 
-/// Whether a node with `free` bytes should give way to one with `other_free` bytes.
+/// Whether a node with `free` bytes should yield to one with `other_free` bytes.
 fn should_give_way(free: u64, other_free: u64) -> bool {
     free < NEARLY_FULL && other_free >= free + SUCCESSOR_MARGIN
 }
@@ -59,7 +59,7 @@ fn successors(free: u64, mut others: Vec<(NodeId, u64)>) -> Vec<NodeId> {
     others.into_iter().map(|(id, _)| id).collect()
 }
 
-/// The free bytes of the other nodes that are up, are not stopping, and answer.
+/// The free bytes of the other nodes that are up, are not shutting down, and respond.
 async fn free_space_of_others(node: &Node) -> Vec<(NodeId, u64)> {
     let others = node.others().into_iter().map(|other| other.id);
     let queries = others.filter(|id| node.is_up(*id) && !node.leading.is_leaving(*id)).map(|id| async move {
@@ -79,19 +79,19 @@ async fn hand_over_if_low(node: &Node, free: u64) {
     }
 }
 
-/// Two nodes whose third vote is down need each other for a majority. If the follower's disk is nearly full, the leader
-/// votes alone. `membership::voters` keeps it so until the third vote is back.
+/// Two nodes whose tiebreaker is down need each other for a majority. If the follower's disk is nearly full, the leader
+/// becomes the only voter. `membership::voters` keeps that configuration until the tiebreaker returns.
 async fn take_vote_of_low_partner(node: &Node, free: u64) {
     let (Some(engine), state) = (node.engine(), node.state()) else { return };
-    let lacks_third_vote = !state.witnesses.is_empty() && !state.witnesses.keys().any(|id| node.is_up(*id));
-    if state.nodes.len() != 2 || !lacks_third_vote || engine.standing().voters.len() == 1 {
+    let is_tiebreaker_down = !state.witnesses.is_empty() && !state.witnesses.keys().any(|id| node.is_up(*id));
+    if state.nodes.len() != 2 || !is_tiebreaker_down || engine.standing().voters.len() == 1 {
         return;
     }
     if free_space_of_others(node).await.iter().any(|(_, partner_free)| should_give_way(*partner_free, free)) {
         let _one_at_a_time = node.changing_members.lock().await;
         let alone = BTreeSet::from([engine.standing().node]);
         if let Err(error) = engine.change_voters(alone, VOTER_CHANGE_TIMEOUT).await {
-            tracing::info!(%error, "the node with a nearly full disk still votes; the change is retried");
+            tracing::info!(%error, "could not remove the vote of the node with a nearly full disk; retrying");
         }
     }
 }
@@ -117,6 +117,6 @@ mod tests {
                 assert!(!should_give_way(other_free - 8 * MIB, free + 8 * MIB), "{free} {other_free}");
             }
         }
-        assert!(should_give_way(5 * MIB, 50 * MIB), "both are low, but one will be full much sooner");
+        assert!(should_give_way(5 * MIB, 50 * MIB), "both disks are low, but one will fill much sooner");
     }
 }

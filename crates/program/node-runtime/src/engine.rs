@@ -1,9 +1,9 @@
-//! Keeps the engine running whenever it may run, and says why when it may not.
+//! Supervises the database engine: runs it whenever that is permitted, and reports the reason when it is not.
 //!
-//! One task owns the engine's life. It starts it when this node is a member, stops it when
-//! something bars it (evicted, a duplicate, an incompatible cluster), starts it anew with other
-//! timers when the profile changes, and after a failure of the disk waits for the disk and opens
-//! the same file again. Nothing here ends the daemon: what cannot run is said, and tried again.
+//! One task owns the engine's lifecycle. It starts the engine once this node is a member, stops it on an obstacle
+//! (eviction, duplicate identity, incompatible protocol), and restarts it with new timers when the profile changes.
+//! After a disk failure it reopens the same file, waiting for free space first if the disk is full. No failure here
+//! terminates the daemon: each is reported and retried.
 
 use crate::engine_transport::PeerTransport;
 use crate::force;
@@ -25,13 +25,13 @@ use store::engine::{
     ProposeError, StartError, Stopped, open_file,
 };
 
-/// Between two looks at an engine that runs, or two attempts to start one.
+/// The interval at which the engine's state is checked.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Between two attempts to open a database that was refused.
+/// The delay before another attempt to open a database that could not be opened.
 const AGAIN: Duration = Duration::from_secs(3);
 
-/// Hands the notices of the database to the event log.
+/// Forwards the events of applied database entries to the event log.
 struct Notices(node_data::EventLog);
 
 impl NoticeSink for Notices {
@@ -47,13 +47,13 @@ impl NoticeSink for Notices {
     }
 }
 
-/// Writes the database on a real-time thread: what waits for it is a heartbeat, or a takeover.
+/// Commits database writes on a real-time thread, because heartbeats and failovers wait for them.
 struct RealTimeCommitter;
 
 impl DiskExecutor for RealTimeCommitter {
     fn run(&self, committer: BoxFuture<()>) -> std::io::Result<()> {
         DedicatedThread.run(Box::pin(async {
-            // The daemon has told what the kernel refuses.
+            // The daemon has already logged a refusal by the kernel.
             let _ = scheduling::make_real_time();
             committer.await;
         }))
@@ -64,7 +64,7 @@ impl DiskExecutor for RealTimeCommitter {
     }
 }
 
-/// Why there is no engine.
+/// An error in opening the database or starting the engine.
 #[derive(Debug, thiserror::Error)]
 enum NoEngine {
     #[error(transparent)]
@@ -73,45 +73,45 @@ enum NoEngine {
     Start(#[from] StartError),
 }
 
-/// Keeps the engine, for ever.
+/// Supervises the engine. Never returns.
 pub async fn run(node: Arc<Node>) {
-    let (mut told, mut told_lost) = (String::new(), BTreeSet::new());
+    let (mut last_error, mut reported_losses) = (String::new(), BTreeSet::new());
     while !node.ends.load(Ordering::Relaxed) {
         let identity = node.identity.borrow().clone();
-        let own = node.obstacle.borrow().clone();
-        // An unusable database may be usable at the next attempt; other obstacles stay.
-        let barred = own.bars_engine() && !matches!(own, Obstacle::Unusable { .. });
+        let obstacle = node.obstacle.borrow().clone();
+        // An unusable database is retried; all other obstacles that block the engine keep it stopped.
+        let is_blocked = obstacle.bars_engine() && !matches!(obstacle, Obstacle::Unusable { .. });
         match (identity, node.engine()) {
             (None, Some(_)) => stop(&node).await,
-            (Some(_), Some(_)) if barred => stop(&node).await,
-            (Some(identity), None) if !barred => match start(&node, &identity).await {
+            (Some(_), Some(_)) if is_blocked => stop(&node).await,
+            (Some(identity), None) if !is_blocked => match start(&node, &identity).await {
                 Ok(engine) => {
-                    told.clear();
+                    last_error.clear();
                     started(&node, &engine, &identity).await;
                 }
                 Err(problem) => {
                     let text = problem.to_string();
-                    if told != text {
+                    if last_error != text {
                         refuse(&node, &problem);
-                        told = text;
+                        last_error = text;
                     }
                     tokio::select! { () = tokio::time::sleep(AGAIN) => {}, () = node.engine_wanted.notified() => {} }
                     continue;
                 }
             },
             (Some(_), Some(engine)) => {
-                tell_lost(&node, &engine, &mut told_lost);
+                tell_lost(&node, &engine, &mut reported_losses);
                 look(&node, &engine).await;
             }
             (None, None) | (Some(_), None) => {}
         }
         tokio::select! { () = clock::beat(LOOK) => {}, () = node.engine_wanted.notified() => {} }
     }
-    // A part of the daemon does not end by itself.
+    // `keep_running` would report a task that returns as failed, and restart it.
     std::future::pending::<()>().await;
 }
 
-/// Stops the engine, if it runs; its file is closed when this returns.
+/// Stops the engine if it is running. The database file is closed when this returns.
 pub async fn stop(node: &Node) {
     if let Some(engine) = node.set_engine(None) {
         engine.shutdown().await;
@@ -121,21 +121,21 @@ pub async fn stop(node: &Node) {
 async fn start(node: &Arc<Node>, identity: &Identity) -> Result<TheEngine, NoEngine> {
     let _not_while_it_is_rewritten = node.confirmation.rewriting.lock().await;
     let (path, id) = (node.dir.database(), identity.node);
-    // Reading and checking a database blocks; a thread of its own may.
+    // Reading and verifying the database is blocking I/O.
     let opened = tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Refuse)).await;
     let mut store = opened.unwrap_or_else(|error| {
         let (file, what) = (node.dir.database().display().to_string(), error.to_string());
         Err(OpenError::Damaged { file, what })
     })?;
-    // A node that joins anew gets another number, and has acknowledged nothing under that.
-    let noted = node.monitors.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
-    match AcknowledgedFile::open(&noted) {
+    // The file name contains the node ID: a node that joins again has a new ID, and no acknowledgements under it.
+    let ack_path = node.monitors.run_dir().join(format!("acknowledged-{}-{id}", identity.cluster));
+    match AcknowledgedFile::open(&ack_path) {
         Ok(file) => store = store.noted_in(Arc::new(file)),
-        Err(error) => tracing::warn!(file = %noted.display(), %error, "what is acknowledged is not noted"),
+        Err(error) => tracing::warn!(file = %ack_path.display(), %error, "cannot record acknowledged entries"),
     }
     store = store.with_vote_places(node.third_vote.places.clone());
-    let holds = store.votes_alone() && !force::quorum_mark(node, identity).exists();
-    if holds && !node.confirmation.is_given.load(Ordering::Relaxed) {
+    let hold_elections = store.votes_alone() && !force::quorum_mark(node, identity).exists();
+    if hold_elections && !node.confirmation.is_given.load(Ordering::Relaxed) {
         store = store.holding_elections();
         node.confirmation.is_awaited.store(true, Ordering::Relaxed);
     }
@@ -151,12 +151,12 @@ async fn start(node: &Arc<Node>, identity: &Identity) -> Result<TheEngine, NoEng
 
 async fn started(node: &Arc<Node>, engine: &TheEngine, identity: &Identity) {
     let was_stopped = matches!(*node.obstacle.borrow(), Obstacle::Stopped { .. });
-    node.obstacle.send_if_modified(|own| {
-        let mended = matches!(own, Obstacle::Stopped { .. } | Obstacle::Unusable { .. });
-        if mended {
-            *own = Obstacle::None;
+    node.obstacle.send_if_modified(|obstacle| {
+        let is_resolved = matches!(obstacle, Obstacle::Stopped { .. } | Obstacle::Unusable { .. });
+        if is_resolved {
+            *obstacle = Obstacle::None;
         }
-        mended
+        is_resolved
     });
     if was_stopped {
         node.log.raise(events::DatabaseResumed { path: node.dir.database().display().to_string() });
@@ -167,17 +167,17 @@ async fn started(node: &Arc<Node>, engine: &TheEngine, identity: &Identity) {
         crate::running::applied(node, id, &engine.state());
     }
     node.follow_members();
-    // A founder has known of nobody until now.
+    // The member directory may have been empty until now, as on the node that forms the cluster.
     node.greeting_wanted.notify_one();
     tokio::spawn(follow(node.clone(), engine.clone()));
     tokio::spawn(vote_once_confirmed(node.clone(), engine.clone(), identity.clone()));
     found(engine, identity).await;
 }
 
-/// Lets a node with the only vote use it once another member has confirmed it (`force.rs`), and remembers until the
-/// machine is booted again that there was a quorum.
+/// Lets a sole voter stand for election once another member has confirmed that it was not replaced (see `force.rs`).
+/// Then writes the marker that records, until the next reboot, that this node has had quorum.
 async fn vote_once_confirmed(node: Arc<Node>, engine: TheEngine, identity: Identity) {
-    let mut is_told = false;
+    let mut is_reported = false;
     while !engine.has_stopped() && !node.quorum().has {
         let awaits = node.confirmation.is_awaited.load(Ordering::Relaxed);
         let state = engine.state();
@@ -185,7 +185,7 @@ async fn vote_once_confirmed(node: Arc<Node>, engine: TheEngine, identity: Ident
         {
             node.confirmation.is_awaited.store(false, Ordering::Relaxed);
             engine.stand_for_election();
-        } else if awaits && !std::mem::replace(&mut is_told, true) {
+        } else if awaits && !std::mem::replace(&mut is_reported, true) {
             let others = node.other_members().into_iter().map(|other| other.name.to_string());
             let others = others.collect::<Vec<_>>().join(" or ");
             node.log.raise(events::ConfirmationAwaited { node: node.name().clone(), others });
@@ -195,24 +195,24 @@ async fn vote_once_confirmed(node: Arc<Node>, engine: TheEngine, identity: Ident
     if node.quorum().has
         && let Err(error) = std::fs::write(force::quorum_mark(&node, &identity), "")
     {
-        tracing::warn!(%error, "that there was a quorum is not noted");
+        tracing::warn!(%error, "could not write the quorum marker file");
     }
 }
 
-/// A founder's first proposal. Killed in the middle, it goes on here at the next start.
+/// Commits the proposal that forms the cluster. If the daemon is killed before that, the next start resumes here.
 async fn found(engine: &TheEngine, identity: &Identity) {
     let Some(founding) = &identity.founding else { return };
     if engine.state().cluster.is_some() {
         return;
     }
     if let Err(error) = engine.initialize().await {
-        tracing::error!(%error, "the engine could not be initialised");
+        tracing::error!(%error, "could not initialize the cluster database");
         return;
     }
     let proposal: Proposal = match serde_json::from_slice(founding.expose_secret().as_bytes()) {
         Ok(proposal) => proposal,
         Err(error) => {
-            tracing::error!(%error, "identity.json holds no founding proposal");
+            tracing::error!(%error, "identity.json contains no valid proposal to form the cluster");
             return;
         }
     };
@@ -220,7 +220,7 @@ async fn found(engine: &TheEngine, identity: &Identity) {
         match engine.propose(proposal.clone(), Duration::from_secs(5)).await {
             Ok(Outcome::Done { .. }) | Err(ProposeError::Stopped(_)) => return,
             Ok(other) => {
-                tracing::error!(%other, "the founding proposal was refused");
+                tracing::error!(%other, "the proposal to form the cluster was rejected");
                 return;
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -228,7 +228,7 @@ async fn found(engine: &TheEngine, identity: &Identity) {
     }
 }
 
-/// The book follows the state, for as long as the engine lives.
+/// Propagates each database change to the member directory, the runner and the leader loop, until the engine stops.
 async fn follow(node: Arc<Node>, engine: TheEngine) {
     let mut changes = engine.changes();
     while let Some(state) = changes.next().await {
@@ -241,18 +241,18 @@ async fn follow(node: Arc<Node>, engine: TheEngine) {
     }
 }
 
-/// Tells of databases that lack what was acknowledged: this node's own, and those of a leader's followers.
-fn tell_lost(node: &Node, engine: &TheEngine, told: &mut BTreeSet<(NodeId, u64)>) {
+/// Logs an event for each database that has lost acknowledged entries: this node's and, on a leader, its followers'.
+fn tell_lost(node: &Node, engine: &TheEngine, reported: &mut BTreeSet<(NodeId, u64)>) {
     let standing = engine.standing();
     let own = standing.lost.map(|lost| (standing.node, lost));
-    let followers = standing.peers.iter().filter_map(|(peer, it)| Some((*peer, it.lost?)));
+    let followers = standing.peers.iter().filter_map(|(peer, status)| Some((*peer, status.lost?)));
     for (id, lost) in own.into_iter().chain(followers) {
         let name = if id == standing.node {
             Some(node.name().clone())
         } else {
             node.book.member(id).map(|member| member.name)
         };
-        if let Some(node_name) = name.filter(|_| told.insert((id, lost.acknowledged))) {
+        if let Some(node_name) = name.filter(|_| reported.insert((id, lost.acknowledged))) {
             node.log.raise(events::AcknowledgedChangesLost { node: node_name });
         }
     }
@@ -265,15 +265,15 @@ async fn look(node: &Arc<Node>, engine: &TheEngine) {
     }
     let wanted = Timers::for_profile(engine.state().spec.profile);
     if engine.state().cluster.is_some() && wanted != node.timers() {
-        // The leases go by the new timers at once; what is granted stays granted.
-        tracing::info!(profile = %engine.state().spec.profile, "the profile has changed; the engine is started anew");
+        // Leases use the new timers immediately; existing grants remain valid.
+        tracing::info!(profile = %engine.state().spec.profile, "the profile changed; restarting the database engine");
         stop(node).await;
         node.set_timers(wanted);
         crate::running::set_settings(node);
     }
 }
 
-/// The engine has stopped by itself. Waits until its disk can be written again.
+/// Reports and shuts down an engine that has stopped itself. If the disk is full, waits for free space.
 async fn failed(node: &Arc<Node>, stopped: &Stopped) {
     let path = node.dir.database().display().to_string();
     let problem = stopped.to_string();
@@ -292,12 +292,12 @@ async fn failed(node: &Arc<Node>, stopped: &Stopped) {
     }
 }
 
-/// The commands for a node whose database is of no use any more.
+/// The commands with which a node rejoins after its database has become unusable.
 fn join_again(node: &Node) -> String {
     let name = node.name();
     format!(
         "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \
-         then here: `steadfast join ADDRESS --token -` (the old files are kept)"
+         then on this node: `steadfast join ADDRESS --token -` (the old files are kept)"
     )
 }
 

@@ -1,4 +1,4 @@
-//! The engine's messages on the wire.
+//! The network transport for the engine's Raft messages.
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
@@ -10,8 +10,8 @@ use std::sync::Weak;
 use std::time::Duration;
 use store::engine::{BoxFuture, Transport, TransportError};
 
-/// Sends the engine's messages through the node's links. Weak, because the node holds the engine
-/// that holds this.
+/// Sends the engine's messages over the peer links. The reference is weak because the node owns the engine, which owns
+/// the transport.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerTransport(pub Weak<Node>);
 
@@ -24,10 +24,10 @@ impl Transport for PeerTransport {
     ) -> BoxFuture<Result<Vec<u8>, TransportError>> {
         let node = self.0.upgrade();
         Box::pin(async move {
-            let node = node.ok_or_else(|| TransportError::Unreachable("the daemon stops".to_owned()))?;
+            let node = node.ok_or_else(|| TransportError::Unreachable("shutting down".to_owned()))?;
             let asked_as = node.id();
             match node.call(to, RAFT, message.into(), within).await {
-                Ok(answer) => Ok(answer.into()),
+                Ok(response) => Ok(response.into()),
                 Err(CallError::Refused(problem)) => {
                     if let Some(asked_as) = asked_as.filter(|_| problem.kind == ProblemKind::Evicted) {
                         note_eviction(&node, asked_as, to, &problem.message);
@@ -40,8 +40,8 @@ impl Transport for PeerTransport {
     }
 }
 
-/// A member says that this node was evicted, when it asked under that number. Members do not say so
-/// lightly: they have applied it.
+/// Records that member `by` rejected a request sent with the node ID `asked_as`, because that ID was evicted. One
+/// response is sufficient: a member reports an eviction only after it has applied it.
 pub(crate) fn note_eviction(node: &Node, asked_as: NodeId, by: NodeId, reason: &str) {
     let Some(member) = node.book.member(by) else { return };
     let told_by = member.name;

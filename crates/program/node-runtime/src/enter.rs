@@ -1,8 +1,7 @@
-//! How a node becomes a member: by forming a cluster, or by joining one.
+//! Becoming a member, by forming a cluster or by joining one.
 //!
-//! Both end in the same three steps, in this order, so that a daemon killed between them is either
-//! still a stranger or goes on by itself: the database file is made; the identity is stored; the
-//! identity is taken on.
+//! Both end with the same three steps: create the database file, store the identity, activate the identity. In this
+//! order, a daemon that is killed between two steps either is still no member or resumes at its next start.
 
 mod admit;
 mod form;
@@ -24,44 +23,44 @@ use node_data::identity;
 use std::time::Duration;
 use store::engine::{IfMissing, open_file};
 
-/// How long forming or joining may take until it is complete, once nothing can refuse it any more.
+/// The time that forming or joining may take to complete once it can no longer be rejected.
 const COMPLETE: Duration = Duration::from_secs(60);
 
-/// Whether this node may become a member of something: it is none, or can be none any more.
+/// Checks that this node may form or join a cluster: it is not a member, or its membership is no longer usable.
 fn may_enter(node: &Node) -> Result<(), Problem> {
-    let own = node.obstacle.borrow().clone();
-    if matches!(own, Obstacle::Evicted { .. } | Obstacle::Unusable { .. } | Obstacle::Duplicate { .. }) {
+    let obstacle = node.obstacle.borrow().clone();
+    if matches!(obstacle, Obstacle::Evicted { .. } | Obstacle::Unusable { .. } | Obstacle::Duplicate { .. }) {
         return Ok(());
     }
     let Some(identity) = node.identity.borrow().clone() else { return Ok(()) };
     let name = node.name();
-    let text = format!("this node is a member of cluster {} already", identity.cluster_name);
+    let text = format!("this node is already a member of cluster {}", identity.cluster_name);
     Err(Problem::new(ProblemKind::Conflict, text)
-        .next(format!("to leave it, on another member: steadfast node evict {name}")))
+        .next(format!("to remove this node, run on another member: steadfast node evict {name}")))
 }
 
-/// Takes on a new identity, in an order that survives a kill at any point.
+/// Installs a new identity. The order of the steps is safe against a crash at any point.
 async fn enter(node: &Node, identity: Identity) -> Result<(), Problem> {
     crate::engine::stop(node).await;
-    let aside = node
+    let backup_dir = node
         .dir
         .set_aside(&clock::wall().unix_ms().to_string())
-        .map_err(|error| internal("cannot set the old files aside", &error))?;
-    // Empty unless there was something; a folder that is not empty stays.
-    let _ = std::fs::remove_dir(&aside);
+        .map_err(|error| internal("cannot move the old data files aside", &error))?;
+    // Removes the backup directory only if it is empty, that is, if there were no old files.
+    let _ = std::fs::remove_dir(&backup_dir);
     let (path, id) = (node.dir.database(), identity.node);
-    let made = tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Create).map(drop)).await;
-    made.map_err(|error| internal("cannot make the cluster database", &error))?
-        .map_err(|error| internal("cannot make the cluster database", &error))?;
+    let created = tokio::task::spawn_blocking(move || open_file(&path, id, IfMissing::Create).map(drop)).await;
+    created.map_err(|error| internal("cannot create the cluster database", &error))?
+        .map_err(|error| internal("cannot create the cluster database", &error))?;
     identity::store(&node.dir, &identity).map_err(|error| internal("cannot store the identity", &error))?;
     node.become_member(identity).map_err(|error| internal("the new certificate is not usable", &error))
 }
 
-/// Waits until `done` says so.
-async fn wait_until(mut done: impl FnMut() -> bool, limit: Duration) -> bool {
-    let until = tokio::time::Instant::now() + limit;
+/// Polls until `done` returns `true`. Returns `false` if the timeout expires first.
+async fn wait_until(mut done: impl FnMut() -> bool, timeout: Duration) -> bool {
+    let deadline = tokio::time::Instant::now() + timeout;
     while !done() {
-        if tokio::time::Instant::now() >= until {
+        if tokio::time::Instant::now() >= deadline {
             return false;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -1,7 +1,7 @@
-//! The revision that the author of a request has seen (`if_revision`).
+//! Optimistic concurrency control for API requests (`if_revision`).
 //!
-//! It belongs to the task that serves the request, so that every write of every route obeys it. Each write of the request
-//! moves it on: a request may write several times.
+//! The expected revision is local to the task that serves the request, so it applies to every write of every route.
+//! Each successful write advances it, because a request may write several times.
 
 use crate::problems::rejected;
 use api::Problem;
@@ -13,15 +13,15 @@ tokio::task_local! {
     static EXPECTED: Cell<Revision>;
 }
 
-/// Runs `work`, whose writes are refused if somebody else has asked for a change since `revision`.
+/// Runs `work`. Its writes are rejected if another client has requested a change since `revision`.
 pub async fn scope<T>(revision: Revision, work: impl Future<Output = T>) -> T {
     EXPECTED.scope(Cell::new(revision), work).await
 }
 
-/// Compares with this node's copy of the database, which may lag. Enough for requests that write nothing.
+/// Checks the expected revision against the local database, which may lag. Sufficient for read-only requests.
 ///
 /// # Errors
-/// [`Problem`]: the cluster was changed since.
+/// Fails if the cluster has been changed since the expected revision.
 pub fn check(state: &ClusterState) -> Result<(), Problem> {
     match EXPECTED.try_with(Cell::get) {
         Ok(expected) if expected < state.requested => {
@@ -31,7 +31,7 @@ pub fn check(state: &ClusterState) -> Result<(), Problem> {
     }
 }
 
-/// The command with its condition, which members of protocol 1 could not read.
+/// Makes the command conditional on the expected revision, except in protocol 1, whose members cannot decode that.
 pub(crate) fn conditional(state: &ClusterState, command: Command) -> Command {
     match EXPECTED.try_with(Cell::get) {
         Ok(revision) if state.speaks(2) => Command::IfUnchanged { revision, command: Box::new(command) },

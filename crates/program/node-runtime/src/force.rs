@@ -1,14 +1,14 @@
-//! Forcing a quorum, where the majority is lost for good, and what keeps a node that was lost from going on as well.
+//! Forcing quorum after the permanent loss of the majority, and preventing split brain if a lost node returns.
 //!
-//! The rules are those of the model `membership/tests/forced_quorum.rs`:
+//! The rules are those of the model in `membership/tests/forced_quorum.rs`:
 //!
-//! * A machine that boots with the only vote waits until another member confirms that nobody has replaced it.
-//! * Forcing first tells the witness, which confirms and elects nobody any more. Where the witness cannot be told, or the
-//!   lost nodes are a majority without it, they are fenced and left off, or somebody promises that their data is wiped
-//!   before they start again.
-//! * The lost nodes are evicted, so that the forced one confirms none of them.
+//! * A machine that boots as the sole voter waits until another member confirms that it has not been replaced.
+//! * Forcing first retires the witness, which then no longer confirms or votes for any node. If the witness is
+//!   unreachable, or the lost nodes are a majority without it, the lost nodes must be fenced and left powered off, or
+//!   the administrator must promise to wipe their data before they start again.
+//! * The lost nodes are evicted, so that the forced node never confirms one of them.
 //!
-//! Other nodes may survive too ([`survivors`]). They follow the forced node, and get their votes back from it.
+//! Other nodes may survive too ([`survivors`]). They follow the forced node, which makes them voters again.
 
 pub mod survivors;
 
@@ -27,74 +27,74 @@ use std::time::Duration;
 use store::engine::{DedicatedThread, IfMissing, WitnessLog, force_quorum, open_file};
 use survivors::{OtherNodes, names};
 
-/// How long the witness may take to retire.
+/// The timeout for retiring the witness.
 const RETIRE: Duration = Duration::from_secs(5);
 
-/// For so long the request for its log is retried: just after its start, a node has not greeted it yet.
+/// How long the request for the witness's log is retried: a node that has just started has not sent its hello yet.
 const WITNESS_RETRY_PERIOD: Duration = Duration::from_secs(5);
 
 /// How long a witness whose heartbeats do not arrive may take to send its log.
 const SILENT_WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the forced node may take until it leads.
+/// The time that the forced node may take to become the leader.
 const LEADS: Duration = Duration::from_secs(30);
 
-/// Whether a node with the only vote may use it.
+/// Determines whether a sole voter may elect itself.
 #[derive(Debug, Default)]
 pub struct Confirmation {
-    /// A member has confirmed this life, or an administrator has forced it.
+    /// A member has confirmed this incarnation, or an administrator has forced quorum.
     pub is_given: AtomicBool,
-    /// This node has the only vote, and waits.
+    /// This node is the sole voter and is waiting for confirmation.
     pub is_awaited: AtomicBool,
-    /// Held while the database is rewritten: nobody opens it then.
+    /// Held while the database is rewritten, so that the engine does not open it.
     pub rewriting: tokio::sync::Mutex<()>,
 }
 
-/// A file that is there if this machine has had a quorum since it was booted.
+/// The path of a file that exists if this node has had quorum since the machine booted.
 pub(crate) fn quorum_mark(node: &Node, identity: &Identity) -> PathBuf {
     node.monitors.run_dir().join(format!("quorum-{}-{}", identity.cluster, identity.node))
 }
 
-/// Whether a node with the only vote has others that could have replaced it.
+/// Whether the cluster has other members that could have replaced a sole voter.
 pub(crate) fn could_be_replaced(state: &ClusterState) -> bool {
     state.members().filter(|(_, member)| member.confirmed).count() > 1
 }
 
-/// Makes this node the only voter, without the nodes that are lost for good.
+/// Makes this node the only voter, and evicts the permanently lost nodes.
 ///
 /// # Errors
-/// [`Problem`]: there is a quorum, a node is not lost, another survivor has to be forced instead, or nobody has promised
-/// what has to be promised.
+/// Fails if the cluster has quorum, a named node is not lost, another survivor must be forced instead, or `--fence` or
+/// `--will-be-wiped` is required and missing.
 pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Result<Revision, Problem> {
     let _one_at_a_time = node.entering.lock().await;
     node.member_id()?;
     if node.quorum().has {
         return Err(Problem::new(
             ProblemKind::Conflict,
-            "the cluster has a quorum: there is nothing to force",
+            "the cluster has quorum, so there is nothing to force",
         )
-        .next("steadfast node evict NODE removes a lost node"));
+        .next("to remove a lost node: steadfast node evict NODE"));
     }
     let state = node.state();
     let others = node.others().into_iter().map(|other| (other.id, other.name)).collect();
     let others = OtherNodes::divide(others, |id| node.is_up(id), &request.lost)?;
     let witness = state.witnesses.keys().next().copied();
-    // Retiring the witness cannot be undone, and its log is gone afterwards, so whatever can be refused is refused first.
+    // Retiring the witness is irreversible and discards its log, so all checks that can fail run first.
     must_be_promised(node, &state, &others, witness.is_some(), request)?;
     others.check_survivors(node, None).await?;
     if request.fence {
         switch_all_off(node, &state, &others.lost).await?;
     }
-    let (log, told) = tell_witness(node, &state).await;
-    must_be_promised(node, &state, &others, told, request)?;
-    others.check_survivors(node, witness.filter(|_| !told)).await?;
+    let (log, is_retired) = tell_witness(node, &state).await;
+    must_be_promised(node, &state, &others, is_retired, request)?;
+    others.check_survivors(node, witness.filter(|_| !is_retired)).await?;
     rewrite(node, log).await?;
     node.confirmation.is_given.store(true, Ordering::Relaxed);
     node.engine_wanted.notify_one();
-    let until = tokio::time::Instant::now() + LEADS;
+    let deadline = tokio::time::Instant::now() + LEADS;
     while !node.quorum().has {
-        if tokio::time::Instant::now() > until {
-            let text = "this node has the only vote now, and does not lead yet; it goes on trying";
+        if tokio::time::Instant::now() > deadline {
+            let text = "this node is now the only voter but is not the leader yet; still retrying";
             return Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -104,7 +104,7 @@ pub async fn force(node: &Arc<Node>, actor: Actor, request: &QuorumForce) -> Res
     evict(node, actor, &state, &others.lost, request.fence).await
 }
 
-/// Evicts the witness and the lost nodes. The groups of nodes that were fenced are freed first.
+/// Evicts the witness and the lost nodes. The groups of fenced nodes are released first.
 async fn evict(
     node: &Node,
     actor: Actor,
@@ -121,7 +121,7 @@ async fn evict(
     for command in commands {
         match node.write(actor.clone(), command).await {
             Ok(written) => revision = written.revision,
-            // It was evicted by an entry that this node had not applied before it was forced.
+            // The member was evicted by an entry that this node had not applied before quorum was forced.
             Err(problem) if problem.kind == ProblemKind::NotFound => {}
             Err(problem) => return Err(problem),
         }
@@ -129,7 +129,7 @@ async fn evict(
     Ok(revision)
 }
 
-/// Switches the lost nodes off by their fence devices. Nobody switches them on again.
+/// Powers off the lost nodes with their fence devices, and leaves them off.
 async fn switch_all_off(
     node: &Node,
     state: &ClusterState,
@@ -137,38 +137,38 @@ async fn switch_all_off(
 ) -> Result<(), Problem> {
     for (id, name) in lost {
         if switch_off(node, state, name).await.is_none() {
-            let why = if state.has_fence(*id) {
-                "no device has confirmed it (event 20919)"
+            let reason = if state.has_fence(*id) {
+                "no fence device confirmed the power-off (event 20919)"
             } else {
                 "it has no fence device"
             };
-            let text = format!("node {name} was not switched off: {why}; nothing was forced");
+            let text = format!("quorum was not forced: could not power off node {name} because {reason}");
             return Err(Problem::new(ProblemKind::Conflict, text)
-                .next("switch it off yourself, and leave out --fence"));
+                .next("power the node off manually, then run the command without --fence"));
         }
     }
     Ok(())
 }
 
-/// What the witness has, and whether it has retired.
+/// Fetches the log of the witness and retires the tiebreaker. Returns the log, and whether the tiebreaker has retired.
 async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
     let (Some((id, _)), Some(engine)) = (state.witnesses.first_key_value(), node.engine()) else {
         return (WitnessLog::default(), false);
     };
     if let Some((_, place)) = state.vote_place() {
-        // A lost node that starts again has no vote of its fence devices before it has met this one.
+        // A lost node that restarts cannot get the fence devices' vote before it has contacted this node.
         if is_fence(place) {
             return (WitnessLog::default(), true);
         }
         let retired = engine.retire_vote_place(place, RETIRE).await;
         if let Err(problem) = &retired {
-            tracing::warn!(%problem, "the third vote cannot be ended");
+            tracing::warn!(%problem, "could not retire the tiebreaker");
         }
         return (WitnessLog::default(), retired.is_ok());
     }
     let deadline = tokio::time::Instant::now() + WITNESS_RETRY_PERIOD;
     while tokio::time::Instant::now() < deadline {
-        // A connection to a machine that is off would hold the request for as long as a large log may take.
+        // A request to a powered-off machine would otherwise hang for the timeout that a large log needs.
         let limit = if node.is_up(*id) { Duration::MAX } else { SILENT_WITNESS_TIMEOUT };
         let log = tokio::time::timeout(limit, engine.witness_log(*id)).await;
         match log.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
@@ -176,57 +176,59 @@ async fn tell_witness(node: &Node, state: &ClusterState) -> (WitnessLog, bool) {
                 let retired = node.call_json::<()>(*id, paths::RETIRE, &(), RETIRE).await;
                 return (log, retired.is_ok());
             }
-            Err(error) => tracing::warn!(%error, "the witness does not say what it has"),
+            Err(error) => tracing::warn!(%error, "could not fetch the log of the witness"),
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     (WitnessLog::default(), false)
 }
 
+/// Requires `--fence` or `--will-be-wiped`, unless the retired tiebreaker alone keeps the lost node from gaining
+/// quorum.
 fn must_be_promised(
     node: &Node,
     state: &ClusterState,
     OtherNodes { lost, survivors }: &OtherNodes,
-    told: bool,
+    is_retired: bool,
     request: &QuorumForce,
 ) -> Result<(), Problem> {
     let voters = node.standing().map(|standing| standing.voters).unwrap_or_default();
     let votes = lost.iter().filter(|(id, _)| voters.contains(id)).count();
-    // With the only vote they wait for a confirmation, which nobody gives them.
+    // A lost sole voter is no danger: it waits for a confirmation that no member will give.
     let are_majority = voters.len() > 1 && votes * 2 > voters.len();
-    let is_promised = lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|it| it == name.as_str()));
+    let is_promised = lost.iter().all(|(_, name)| request.will_be_wiped.iter().any(|wiped| wiped == name.as_str()));
     // In a larger cluster a lost node could be confirmed or elected by another lost node, or by a survivor.
     let is_pair = lost.len() == 1 && survivors.is_empty();
-    if request.fence || is_promised || (told && is_pair && !are_majority) {
+    if request.fence || is_promised || (is_retired && is_pair && !are_majority) {
         return Ok(());
     }
     let names = names(lost);
-    let why = match state.witnesses.values().next() {
-        Some(witness) if !told => format!("the witness {} cannot be told", witness.name),
-        _ => "no witness would stop them".to_owned(),
+    let reason = match state.witnesses.values().next() {
+        Some(witness) if !is_retired => format!("witness {} could not be retired", witness.name),
+        _ => "no witness would prevent it".to_owned(),
     };
     let text = format!(
-        "two clusters would run the same groups if a lost node started again with its data ({names}): {why}. Switch the \
-         lost nodes off, and wipe their `data_dir` before they start again"
+        "risk of split brain: two clusters would run the same groups if a lost node ({names}) restarted with its data, \
+         because {reason}. Power off the lost nodes, and wipe their `data_dir` before they start again"
     );
     let mut next =
-        format!("once they are off: steadfast quorum force --lost {names} --will-be-wiped {names}");
+        format!("after powering them off: steadfast quorum force --lost {names} --will-be-wiped {names}");
     if lost.iter().all(|(id, _)| state.has_fence(*id)) {
-        next.push_str(&format!("; or switch them off now: steadfast quorum force --lost {names} --fence"));
+        next.push_str(&format!("; or to fence them now: steadfast quorum force --lost {names} --fence"));
     }
     Err(Problem::new(ProblemKind::Conflict, text).next(next))
 }
 
-/// Keeps a copy of the database, and writes the change of voters.
+/// Backs up the database, and rewrites it with this node as the only voter.
 async fn rewrite(node: &Arc<Node>, log: WitnessLog) -> Result<(), Problem> {
-    let failed = |error: &dyn std::fmt::Display| internal("the database cannot be forced", error);
+    let failed = |error: &dyn std::fmt::Display| internal("cannot rewrite the cluster database", error);
     let own = node.member_id()?;
-    let _nobody_starts_it = node.confirmation.rewriting.lock().await;
+    let _rewrite_guard = node.confirmation.rewriting.lock().await;
     crate::engine::stop(node).await;
-    let (path, aside) =
+    let (path, backup) =
         (node.dir.database(), node.dir.path().join(format!("before-force-{}.redb", clock::wall().unix_ms())));
     let opened = tokio::task::spawn_blocking(move || {
-        std::fs::copy(&path, aside).map_err(|error| error.to_string())?;
+        std::fs::copy(&path, backup).map_err(|error| error.to_string())?;
         open_file(&path, own, IfMissing::Refuse).map_err(|error| error.to_string())
     });
     let store = opened.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;

@@ -2,8 +2,8 @@
 //!
 //! `execution::forecast` makes all decisions. This module gathers its inputs, caches its result, and logs events.
 //!
-//! * [`probe`]: asks the other voters what they would lack if the leader were lost.
-//! * [`to_api`]: the forecast as the API shows it.
+//! * [`probe`]: queries the other voters for problems that would prevent a failover if the leader were lost.
+//! * [`to_api`]: converts the forecast to the API types.
 
 pub mod probe;
 pub mod to_api;
@@ -69,7 +69,7 @@ impl Forecaster {
     }
 }
 
-/// The database as the planner of a daemon sees it.
+/// The database state as the planner receives it, that is, without live migration.
 fn planned_state(state: Arc<ClusterState>) -> Arc<ClusterState> {
     match spec_without_live_migration(&state.spec) {
         std::borrow::Cow::Borrowed(_) => state,
@@ -109,7 +109,7 @@ fn add_fence_vote(node: &Node, state: &ClusterState, conditions: &mut FailoverCo
     }
 }
 
-/// The database, and a view on which hypotheses give the same results as the forecast.
+/// The database state, and a view on which what-if plans give the same results as the forecast.
 pub fn inputs_for_hypotheses(node: &Node) -> (Arc<ClusterState>, View) {
     let (state, mut view) = inputs(node);
     forecast::add_takeover_terms(&state, &mut view);
@@ -142,7 +142,7 @@ fn refresh(node: &Node) -> Arc<Computed> {
         (shared.latest.clone(), shared.history.groups(&state).clone())
     };
     if let Some(latest) =
-        latest.filter(|it| it.revision == state.revision && at.since(it.at) < FORECAST_AGE_MAX)
+        latest.filter(|cached| cached.revision == state.revision && at.since(cached.at) < FORECAST_AGE_MAX)
     {
         let now = std::mem::replace(&mut view.now, latest.view.now);
         if view == latest.view {
@@ -189,7 +189,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 tokio::time::sleep((cost * DUTY_CYCLE_DIVISOR).saturating_sub(REFRESH_INTERVAL)).await;
             }
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
-            // Only the end of the runtime cancels it.
+            // Only the shutdown of the runtime cancels the task.
             Err(Err(_)) => std::future::pending().await,
         }
     }
@@ -221,8 +221,8 @@ fn describe(condition: Condition) -> (u32, &'static str) {
     }
 }
 
-/// The alarms of groups; those with the same cause share one. A group for which `has_down_alarm` holds gets no second
-/// alarm for being down.
+/// The alarms of groups. Groups with the same cause share one alarm. A group for which `has_down_alarm` holds gets no
+/// second alarm for being down.
 pub(crate) fn alarms(
     node: &Node,
     forecast: &Forecast,
@@ -235,7 +235,7 @@ pub(crate) fn alarms(
         }
         let loss = forecast
             .get(group)
-            .and_then(|it| it.losses.first())
+            .and_then(|entry| entry.losses.first())
             .filter(|_| condition == Condition::Unprotected);
         let remedy = loss.and_then(|loss| loss.remedy.as_ref()).map(|remedy| format!("; remedy: {remedy}"));
         let owner =

@@ -1,36 +1,36 @@
-//! Handing the leadership to another node, and with it the only vote of two nodes.
+//! Leadership transfer. In a two-node cluster with a single voter, the vote is transferred too.
 
 use crate::node::{Node, TheEngine};
 use model::NodeId;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Between two looks at the leader.
+/// The interval at which the progress of a transfer is checked.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// How long the other one of two nodes may take to catch up and get a vote.
+/// The time that the other node of a two-node cluster may take to catch up and become a voter.
 const SHARE: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Hands the leadership to another node that is there. Returns whether it was handed over.
+    /// Transfers leadership to another node that is up. Returns whether the transfer succeeded.
     pub async fn hand_over(&self, reason: &str) -> bool {
-        let _voters_stay = self.changing_members.lock().await;
+        let _membership_guard = self.changing_members.lock().await;
         self.hand_over_while_locked(reason).await
     }
 
     /// As [`Self::hand_over`], to the first of `candidates` that can take over.
     pub(crate) async fn hand_over_to(&self, candidates: Vec<NodeId>, reason: &str) -> bool {
-        let _voters_stay = self.changing_members.lock().await;
+        let _membership_guard = self.changing_members.lock().await;
         self.transfer_to_first(candidates, reason).await
     }
 
-    /// Shares the only vote with the other one of two nodes, unless that is down or stopping too. The next leader makes
-    /// itself the only voter again.
+    /// Makes the other node of a two-node cluster a voter, unless it is down or shutting down too. The next leader then
+    /// makes itself the only voter again.
     async fn share_only_vote(&self, engine: &TheEngine) {
         let others = self.others();
         let [partner] = others.as_slice() else { return };
-        let until = Instant::now() + SHARE;
-        while Instant::now() < until && self.is_up(partner.id) && !self.leading.is_leaving(partner.id) {
+        let deadline = Instant::now() + SHARE;
+        while Instant::now() < deadline && self.is_up(partner.id) && !self.leading.is_leaving(partner.id) {
             let standing = engine.standing();
             if standing.voters.len() == 1 {
                 engine.share_vote(SHARE).await;
@@ -41,9 +41,9 @@ impl Node {
         }
     }
 
-    /// As [`Self::hand_over`], for a caller that holds `changing_members`.
+    /// As [`Self::hand_over`], for a caller that holds `membership_lock`.
     pub(crate) async fn hand_over_while_locked(&self, reason: &str) -> bool {
-        // A witness would only hand over itself.
+        // Witnesses are not candidates, because a witness would immediately transfer leadership again.
         self.transfer_to_first(self.others().iter().map(|other| other.id).collect(), reason).await
     }
 
@@ -56,8 +56,8 @@ impl Node {
                     let (from, to) = (self.name().clone(), to.name);
                     self.log.raise(events::LeadershipTransferred { from, to, reason: reason.to_owned() });
                 }
-                let until = Instant::now() + self.timers().leader_wait;
-                while Instant::now() < until {
+                let deadline = Instant::now() + self.timers().leader_wait;
+                while Instant::now() < deadline {
                     if engine.leader().is_some_and(|leader| Some(leader) != self.id()) {
                         return true;
                     }

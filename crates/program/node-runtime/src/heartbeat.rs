@@ -1,4 +1,4 @@
-//! Heartbeats: sent to every member on every network, and heard.
+//! Sends heartbeats to every member on every network, and receives theirs.
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
@@ -12,24 +12,23 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::UdpSocket;
 
-/// The sockets of this node's networks, in the order of its endpoints; empty where an address
-/// cannot be served at the moment.
+/// The heartbeat sockets, in the order of this node's endpoints. An entry is `None` while its address cannot be bound.
 pub type Sockets = Arc<Vec<Mutex<Option<Arc<UdpSocket>>>>>;
 
-/// Sends heartbeats and judges silence, for ever.
+/// Sends heartbeats, renews the lease and detects failed peers. Never returns.
 pub async fn run(node: Arc<Node>) {
     let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let mut sequence = 0_u64;
-    let mut before = clock::moment();
+    let mut last_tick = clock::moment();
     loop {
         let interval = node.timers().heartbeat;
         clock::beat(interval).await;
         let now = clock::moment();
-        if now.since(before) > interval * 2 {
-            // We were stalled, not they: everybody gets their time again.
+        if now.since(last_tick) > interval * 2 {
+            // This node stalled, so the silence says nothing about the peers: restart their timeouts.
             node.peers(|peers| peers.forgive(now));
         }
-        before = now;
+        last_tick = now;
         sequence += 1;
         send(&node, &own_ips, sequence);
         crate::leases::renewal::beat(&node);
@@ -40,8 +39,8 @@ pub async fn run(node: Arc<Node>) {
 
 fn send(node: &Node, own_ips: &[IpAddr], sequence: u64) {
     let (Some(id), Some(key)) = (node.id(), node.heartbeat_key()) else { return };
-    // A node whose database cannot take part is not there for the others. One that opens it, at a
-    // start or for other timers, will be in a moment.
+    // A node whose database cannot participate must appear down to the others. A node that is only opening its
+    // database, at startup or after a profile change, keeps sending because it will participate shortly.
     let stopped = node.engine().is_some_and(|engine| engine.has_stopped());
     if stopped || *node.obstacle.borrow() != Obstacle::None {
         return;
@@ -58,24 +57,24 @@ fn send(node: &Node, own_ips: &[IpAddr], sequence: u64) {
             clock: clock::wall(),
             boot: clock::moment(),
         };
-        // The same for all members.
+        // All members receive the same datagram.
         let sealed = datagram::seal(&key, &beat);
         let endpoints = others.iter().flat_map(|member| &member.endpoints);
-        for endpoint in endpoints.filter(|one| same_network(own_ips, one.0.ip()) == Some(*own)) {
-            // A datagram that cannot be sent is a datagram lost; its absence is what tells.
+        for endpoint in endpoints.filter(|peer| same_network(own_ips, peer.0.ip()) == Some(*own)) {
+            // A send error is equivalent to a lost datagram, which the receiver detects.
             let _ = socket.try_send_to(&sealed, endpoint.0);
         }
     }
 }
 
-/// Hears heartbeats on one socket until it fails.
+/// Receives heartbeats on one socket until the socket fails.
 pub async fn listen(node: Arc<Node>, socket: Arc<UdpSocket>) -> std::io::Error {
     let mut buffer = [0; SEALED_LEN + 1];
     let rejected = PerSource::default();
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
-            // An earlier datagram met a closed port; that is the other's affair.
+            // An earlier datagram hit a closed port on a peer; this socket is still usable.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => continue,
             Err(error) => return error,
         };
@@ -100,7 +99,7 @@ fn take_heartbeat(node: &Arc<Node>, beat: &Heartbeat) {
         return;
     }
     let now = clock::moment();
-    if !node.incarnations(|lives| lives.heard(now, beat.node, beat.incarnation)) {
+    if !node.incarnations(|incarnations| incarnations.heard(now, beat.node, beat.incarnation)) {
         return;
     }
     node.leading.leases.observe(now, beat);
@@ -118,8 +117,8 @@ fn raise_changes(node: &Arc<Node>, changes: Vec<Change>) {
         let address = |id, network: u8| node.book.endpoints(id).get(usize::from(network)).copied();
         match change {
             Change::NodeUp(id) => {
-                // It may be one that the list of members at our start did not have, or that was
-                // cut off when we said hello: until we do, it takes our past life for the living.
+                // The peer may have been unknown or unreachable at this node's last hello. Until it receives one, it
+                // treats this node's previous incarnation as current.
                 node.greeting_wanted.notify_one();
                 crate::running::notes::exchange(node, id);
                 if let Some(node_name) = name(id) {
@@ -129,8 +128,8 @@ fn raise_changes(node: &Arc<Node>, changes: Vec<Change>) {
             Change::NodeDown(id) => {
                 crate::running::notes::gone(node, id);
                 if let Some(node_name) = name(id) {
-                    let silence = node.timers().silence;
-                    let reason = format!("no heartbeat on any network for {} ms", silence.as_millis());
+                    let silence = model::HumanDuration(node.timers().silence);
+                    let reason = format!("no heartbeat on any network for {silence}");
                     node.log.raise(events::NodeDown { node: node_name, reason });
                 }
             }

@@ -1,5 +1,5 @@
-//! Saying hello: a daemon that has started claims its identity from its peers, and asks to be
-//! introduced to those who do not know it yet.
+//! The hello handshake, with which a daemon claims its node identity from its peers, and the lookup of peers whose
+//! certificates are not known yet.
 
 use crate::engine_transport::note_eviction;
 use crate::node::Node;
@@ -18,49 +18,49 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long a peer may take to answer.
+/// The timeout for a peer's response.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Between two rounds of greetings while somebody has not answered well.
+/// The delay between rounds while a peer has responded without accepting the hello.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Between two rounds once everybody has: peers that restart forget who greeted them.
+/// The interval between rounds otherwise. Rounds are repeated because a peer that restarts forgets earlier hellos.
 const CALM: Duration = Duration::from_secs(5);
 
-/// Greets all members, for ever.
+/// Sends hellos to all members periodically. Never returns.
 pub async fn greet(node: Arc<Node>) {
-    let mut told_versions = BTreeMap::new();
+    let mut reported_versions = BTreeMap::new();
     let mut identities = node.identity.subscribe();
     loop {
         if node.id().is_none() || matches!(*node.obstacle.borrow(), Obstacle::Evicted { .. }) {
             let _ = identities.changed().await;
             continue;
         }
-        let mut well = true;
+        let mut all_accepted = true;
         let mut welcomed = false;
         let mut unanswered = BTreeSet::new();
         for member in node.other_members() {
-            match greet_one(&node, &member, &mut told_versions).await {
+            match greet_one(&node, &member, &mut reported_versions).await {
                 Greeting::Welcome => {
                     welcomed = true;
                     node.confirmation.is_given.store(true, Ordering::Relaxed);
                 }
-                Greeting::NotYet => well = false,
+                Greeting::NotYet => all_accepted = false,
                 Greeting::Absent => drop(unanswered.insert(member.id)),
             }
         }
         node.unanswered_greetings.send_replace(unanswered);
-        if welcomed && well {
-            node.obstacle.send_if_modified(|own| {
-                let over = matches!(own, Obstacle::Duplicate { .. } | Obstacle::Incompatible { .. });
-                if over {
-                    *own = Obstacle::None;
+        if welcomed && all_accepted {
+            node.obstacle.send_if_modified(|obstacle| {
+                let is_resolved = matches!(obstacle, Obstacle::Duplicate { .. } | Obstacle::Incompatible { .. });
+                if is_resolved {
+                    *obstacle = Obstacle::None;
                 }
-                over
+                is_resolved
             });
         }
         tokio::select! {
-            () = tokio::time::sleep(if well { CALM } else { AGAIN }) => {}
+            () = tokio::time::sleep(if all_accepted { CALM } else { AGAIN }) => {}
             _ = identities.changed() => {}
             () = node.greeting_wanted.notified() => {}
         }
@@ -76,7 +76,7 @@ enum Greeting {
 async fn greet_one(
     node: &Node,
     member: &MemberHint,
-    told: &mut BTreeMap<NodeId, SoftwareVersion>,
+    reported: &mut BTreeMap<NodeId, SoftwareVersion>,
 ) -> Greeting {
     let Some(id) = node.id() else { return Greeting::Absent };
     let hello = Hello {
@@ -84,30 +84,30 @@ async fn greet_one(
         incarnation: node.incarnation(),
         history: node.lives.clone(),
         endpoints: node.config.endpoints.clone(),
-        // All of them, also once a newer one is in force: software that speaks only older ones would tell this node
-        // to take no part. It is the one that does not, by the answer to its own greeting.
+        // Advertise all supported protocols, even if a newer one is active. Otherwise older software would tell this
+        // node to stop participating; instead, the older node stops when its own hello is rejected.
         protocol: PROTOCOL,
         software: SoftwareVersion::current(),
     };
-    let answer = node.call_json::<HelloAnswer>(member.id, paths::HELLO, &hello, LIMIT).await;
-    match answer {
+    let response = node.call_json::<HelloAnswer>(member.id, paths::HELLO, &hello, LIMIT).await;
+    match response {
         Ok(HelloAnswer::Welcome { software, .. }) => {
-            if software != SoftwareVersion::current() && told.get(&member.id) != Some(&software) {
+            if software != SoftwareVersion::current() && reported.get(&member.id) != Some(&software) {
                 differs(node, &member.name, &software);
-                told.insert(member.id, software);
+                reported.insert(member.id, software);
             }
             Greeting::Welcome
         }
         Ok(HelloAnswer::Contested) => Greeting::NotYet,
         Ok(HelloAnswer::Duplicate { first, seen_at }) => {
-            let text = format!("another daemon with this node's identity is alive, last heard {seen_at}");
+            let text = format!("another daemon is running with this node's identity, last seen {seen_at}");
             refused_here(node, id, &member.name, Some(first), seen_at, &text);
             Greeting::NotYet
         }
         Ok(HelloAnswer::Stale) => {
-            let text = "this data directory is an older copy: the cluster knows a later life of this node \
-                        that the directory never had (was it restored from a backup, or cloned?)";
-            refused_here(node, id, &member.name, None, "its later life".to_owned(), text);
+            let text = "the data directory is outdated: the cluster knows a later incarnation of this node than \
+                        the directory does (was it restored from a backup, or cloned?)";
+            refused_here(node, id, &member.name, None, "a later incarnation".to_owned(), text);
             Greeting::NotYet
         }
         Ok(HelloAnswer::Incompatible { protocol, software }) => {
@@ -137,8 +137,8 @@ fn refused_here(
     text: &str,
 ) {
     let found = Obstacle::Duplicate { told_by: told_by.clone(), first, text: text.to_owned() };
-    if node.note_obstacle(asked_as, found, |own| {
-        matches!(own, Obstacle::Duplicate { .. } | Obstacle::Evicted { .. })
+    if node.note_obstacle(asked_as, found, |obstacle| {
+        matches!(obstacle, Obstacle::Duplicate { .. } | Obstacle::Evicted { .. })
     }) {
         node.log.raise(events::DuplicateIdentityHere { told_by: told_by.clone(), seen_at });
         node.engine_wanted.notify_one();
@@ -153,7 +153,7 @@ fn incompatible_here(
     software: &SoftwareVersion,
 ) {
     let found = Obstacle::Incompatible { told_by: told_by.clone(), theirs, software: software.to_string() };
-    if node.note_obstacle(asked_as, found, |own| *own != Obstacle::None) {
+    if node.note_obstacle(asked_as, found, |obstacle| *obstacle != Obstacle::None) {
         node.log.raise(events::VersionIncompatible {
             node: told_by.clone(),
             software: software.clone(),
@@ -164,7 +164,7 @@ fn incompatible_here(
     }
 }
 
-/// A peer says hello; this is our answer.
+/// Handles a peer's hello, and returns the response.
 pub fn answer(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -> HelloAnswer {
     let ours = SoftwareVersion::current();
     let protocol = node.state().spoken();
@@ -184,11 +184,11 @@ pub fn answer(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -> Hell
         return HelloAnswer::Stale;
     }
     if node.engine().is_none() {
-        // Without its database this node does not know who was evicted.
+        // Without its database, this node cannot know whether the peer was evicted.
         return HelloAnswer::Contested;
     }
     let now = clock::moment();
-    match node.incarnations(|lives| lives.claim(now, hello.node, hello.incarnation)) {
+    match node.incarnations(|incarnations| incarnations.claim(now, hello.node, hello.incarnation)) {
         Claim::Accepted => {
             node.book.serves_at(hello.node, &hello.endpoints);
             node.follow_members();
@@ -205,15 +205,16 @@ pub fn answer(node: &Node, from: IpAddr, name: &NodeName, hello: &Hello) -> Hell
             if told_now(hello.node, &format!("duplicate {}", hello.incarnation)) {
                 duplicate(node, from, name, first, hello.incarnation);
             }
-            let ago = node.last_seen(hello.node).unwrap_or_default();
+            let ago = model::HumanDuration(node.last_seen(hello.node).unwrap_or_default());
             let at = node.book.endpoints(hello.node);
             let at = at.first().map(ToString::to_string).unwrap_or_default();
-            HelloAnswer::Duplicate { first, seen_at: format!("{} ms ago, a member at {at}", ago.as_millis()) }
+            HelloAnswer::Duplicate { first, seen_at: format!("{ago} ago at {at}") }
         }
     }
 }
 
-/// Whether the cluster has accepted a life of that node which its data directory never had.
+/// Whether the cluster has accepted an incarnation that is not in the peer's history, which means that the peer's data
+/// directory is an outdated copy. Logs an event if so.
 fn is_older_copy(node: &Node, state: &ClusterState, from: IpAddr, name: &NodeName, hello: &Hello) -> bool {
     let record = state.members().find(|(id, _)| *id == hello.node).map(|(_, record)| record);
     let accepted = record.and_then(|record| record.incarnation);
@@ -234,43 +235,43 @@ fn duplicate(
     node.log.raise(events::DuplicateIdentity { node: name.clone(), first, second, from: from.to_string() });
 }
 
-/// Whether this is said for the first time of this node. A greeting is repeated every second.
+/// Records `what` for this node, and returns whether it is new. Suppresses duplicate events from repeated hellos.
 fn told_now(node: NodeId, what: &str) -> bool {
     static TOLD: LazyLock<Mutex<BTreeMap<NodeId, BTreeSet<String>>>> = LazyLock::new(Mutex::default);
-    let mut told = TOLD.lock().unwrap_or_else(PoisonError::into_inner);
-    let said = told.entry(node).or_default();
-    if said.len() > 64 {
-        said.clear();
+    let mut reported = TOLD.lock().unwrap_or_else(PoisonError::into_inner);
+    let keys = reported.entry(node).or_default();
+    if keys.len() > 64 {
+        keys.clear();
     }
-    said.insert(what.to_owned())
+    keys.insert(what.to_owned())
 }
 
-/// Asks the known members about a certificate that is not in the book.
-/// At most once a second; the caller is refused meanwhile and comes again.
+/// Queries the known members about a certificate that is not in the member directory, at most once a second. The peer
+/// that presented the certificate is rejected in the meantime, and retries.
 pub fn introduce(node: &Arc<Node>, certificate: &str, from: IpAddr) {
     static ASKED: Mutex<Option<Instant>> = Mutex::new(None);
     {
-        let mut asked = ASKED.lock().unwrap_or_else(PoisonError::into_inner);
-        if asked.is_some_and(|at| at.elapsed() < Duration::from_secs(1)) {
+        let mut last_lookup = ASKED.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_lookup.is_some_and(|at| at.elapsed() < Duration::from_secs(1)) {
             return;
         }
-        *asked = Some(Instant::now());
+        *last_lookup = Some(Instant::now());
     }
     let (node, certificate) = (node.clone(), certificate.to_owned());
     tokio::spawn(async move {
-        let mut silent = true;
+        let mut no_response = true;
         for member in node.others() {
             let known = node.call_json::<Vec<MemberHint>>(member.id, paths::MEMBERS, &(), LIMIT).await;
             if let Ok(members) = known {
-                silent = false;
+                no_response = false;
                 node.book.introduce(members);
             }
         }
         node.follow_members();
-        if node.book.holder(&certificate) == Holder::Unknown && !silent {
+        if node.book.holder(&certificate) == Holder::Unknown && !no_response {
             static TOLD: LazyLock<crate::rate::PerSource> = LazyLock::new(Default::default);
             if TOLD.count(from).is_some() {
-                let reason = "it was made by this cluster's authority, but no member has it".to_owned();
+                let reason = "it was issued by the cluster CA but belongs to no member".to_owned();
                 let (from, fingerprint) = (from.to_string(), Some(certificate));
                 node.log.raise(events::UnknownCertificateRefused { from, fingerprint, reason });
             }

@@ -1,4 +1,4 @@
-//! Programs that the daemon runs beside the resources. Nothing in the cluster waits for one.
+//! External programs that the daemon runs for checks and notifications. No cluster operation waits for them.
 
 pub(crate) mod checks;
 pub mod delivery;
@@ -15,19 +15,19 @@ fn job(command: &[String]) -> Job {
     job
 }
 
-/// Runs a job. The error says how it ended, with its last line.
+/// Runs a job to completion.
 ///
 /// # Errors
-/// It has not ended with 0 in time.
-pub async fn run_to_success(job: &Job, limit: Duration) -> Result<(), String> {
-    let ended = process::run(job, limit).await.map_err(|error| error.to_string())?;
-    let how = match ended.how {
+/// Fails unless the program exits with status 0 in time. The error has the exit status and the last line of output.
+pub async fn run_to_success(job: &Job, timeout: Duration) -> Result<(), String> {
+    let finished = process::run(job, timeout).await.map_err(|error| error.to_string())?;
+    let status = match finished.how {
         RunEnd::Exited(0) => return Ok(()),
-        RunEnd::Exited(code) => format!("ended with {code}"),
-        RunEnd::Signalled(signal) => format!("was ended by signal {signal}"),
-        RunEnd::TimedOut => format!("did not end within {limit:?}"),
+        RunEnd::Exited(code) => format!("exited with status {code}"),
+        RunEnd::Signalled(signal) => format!("was killed by signal {signal}"),
+        RunEnd::TimedOut => format!("timed out after {}", model::HumanDuration(timeout)),
     };
     let last_line =
-        ended.output.trim().lines().next_back().map(|line| format!(": {line}")).unwrap_or_default();
-    Err(format!("{} {how}{last_line}", job.program.display()))
+        finished.output.trim().lines().next_back().map(|line| format!(": {line}")).unwrap_or_default();
+    Err(format!("{} {status}{last_line}", job.program.display()))
 }

@@ -1,7 +1,7 @@
 //! Drives the leader's state machine (`execution::leader`) while this node leads.
 //!
-//! The loop has its own thread: with a thousand groups a poll takes longer than a heartbeat may be late. It holds no lock
-//! while it computes. The steps of a plan run as tasks beside it, so none delays another.
+//! The loop has its own thread, because with a thousand groups a poll would delay heartbeats too long. It holds no lock
+//! while it computes. The steps of a plan run as separate tasks, so that no step delays another.
 //!
 //! * `concerns`: events for conditions that the cluster cannot resolve.
 //! * `fencing`: powering off lost nodes.
@@ -33,34 +33,34 @@ use steps::Steps;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-/// The loop does not pause after a poll this short: the next step of a takeover may be due.
+/// The loop does not sleep after a poll this short, because the next step of a failover may be due.
 const SHORT_POLL: Duration = Duration::from_millis(2);
 
-/// The knowledge of a leader. Every node keeps it up to date, so that the next leader need not begin with nothing.
+/// The leader's state. Every node maintains it, so that a new leader does not start empty.
 #[derive(Default)]
 pub struct Leading {
     inner: Mutex<Inner>,
-    /// Woken when a plan may have to be made.
+    /// Notified when a new plan may be needed.
     wake: Notify,
     /// The leader's side of leases.
     pub leases: Arc<Leases>,
     reachability: Mutex<Reachability>,
     /// The state of the fence devices.
     pub fences: fencing::devices::Fences,
-    /// Limits the orders that each node has to answer at a time.
+    /// Limits the concurrent order requests to each node.
     turns: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Counts the steps that are being written into the database.
     writes: AtomicUsize,
 }
 
-/// Orders that a node has to answer at a time. Each has a connection for itself, and a new connection costs more than
-/// an order: with hundreds of groups to start, the rest waits for those that are open.
+/// The maximum number of concurrent order requests to one node. Each needs its own connection, and a new connection
+/// costs more than an order, so with hundreds of groups to start the requests queue for the open connections.
 const ORDERS_AT_A_TIME: usize = 4;
 
 #[derive(Default)]
 struct Inner {
     inbox: Inbox,
-    /// Results of steps that the executor has not heard of yet.
+    /// Step results that have not been passed to the executor yet.
     results: Vec<(Key, StepResult)>,
     /// The latest plan.
     plan: Option<Arc<planner::Plan>>,
@@ -71,45 +71,45 @@ impl Leading {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Something has changed that plans depend on.
+    /// Wakes the leader loop after an input of the planner has changed.
     pub fn wake(&self) {
         self.wake.notify_one();
     }
 
-    /// Plans anew, as if a node had reported: an attribute was set that rules may ask for, or a node was not fenced.
+    /// Forces a new plan, as a report would. Used when an attribute changes or the fencing obstacles change.
     pub fn plan_again(&self) {
         self.lock().inbox.version += 1;
         self.wake();
     }
 
-    /// A node's turns to be given an order.
+    /// The semaphore that limits the order requests to a node.
     fn turns(&self, node: NodeId) -> Arc<Semaphore> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.entry(node).or_insert_with(|| Arc::new(Semaphore::new(ORDERS_AT_A_TIME))).clone()
+        let mut permits = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        permits.entry(node).or_insert_with(|| Arc::new(Semaphore::new(ORDERS_AT_A_TIME))).clone()
     }
 
-    /// Whether a node's daemon has been asked to stop.
+    /// Whether a node's daemon is shutting down.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.lock().inbox.reports.latest(node).is_some_and(|report| report.leaving)
     }
 
-    /// The reports of nodes about their resources, and a number that grows with every change of them.
+    /// The resource reports of all nodes, and a version number that increases with every change.
     pub fn reports(&self) -> (Reports, u64) {
         let inner = self.lock();
         (inner.inbox.reports.clone(), inner.inbox.version)
     }
 
-    /// The plan in force.
+    /// The current plan.
     pub fn plan(&self) -> Option<Arc<planner::Plan>> {
         self.lock().plan.clone()
     }
 
-    /// Stores the report of a node, and returns the answer to it.
+    /// Stores the report of a node, and returns the acknowledgement.
     pub fn receive_report(&self, report: Report) -> Sequel {
         self.reachability().report_received(report.node, report.revision);
-        let sequel = self.lock().inbox.receive(report);
+        let ack = self.lock().inbox.receive(report);
         self.wake();
-        sequel
+        ack
     }
 
     /// Whether a node counts as down although its heartbeats arrive. Only the leader knows.
@@ -122,26 +122,26 @@ impl Leading {
     }
 }
 
-/// Leads, for ever; does something only while this node is the leader.
+/// Runs the leader loop on its own thread. The loop is idle while this node is not the leader.
 pub async fn run(node: Arc<Node>) {
-    // Dropped with this task, which ends the thread.
-    let (_goes_on, ends) = oneshot::channel::<()>();
+    // The sender is dropped with this task, which stops the thread.
+    let (_stop_sender, stop_receiver) = oneshot::channel::<()>();
     let (ended, mut has_ended) = oneshot::channel::<()>();
     let steps = Steps { node, runtime: Handle::current() };
     let thread = std::thread::Builder::new().name("leading".to_owned()).spawn(move || {
         let _ended = ended;
-        // The daemon has told what the kernel refuses.
+        // The daemon has already logged a refusal by the kernel.
         let _ = scheduling::make_below_real_time();
         let timers = tokio::runtime::Builder::new_current_thread().enable_time().build();
         timers.map(|timers| {
             timers.block_on(async {
-                tokio::select! { () = LeaderLoop::new(steps).run() => {}, _ = ends => {} }
+                tokio::select! { () = LeaderLoop::new(steps).run() => {}, _ = stop_receiver => {} }
             });
         })
     });
     let problem = match thread {
         Ok(thread) => {
-            // Nothing is ever sent.
+            // Nothing is sent on the channel; it closes when the thread exits.
             let _closed = (&mut has_ended).await;
             match thread.join() {
                 Ok(ended) => ended.err(),
@@ -151,7 +151,7 @@ pub async fn run(node: Arc<Node>) {
         Err(error) => Some(error),
     };
     if let Some(error) = problem {
-        tracing::error!(%error, "no thread for planning");
+        tracing::error!(%error, "could not start the planning thread");
     }
 }
 
@@ -175,11 +175,11 @@ impl LeaderLoop {
             }
             let woken = clock::moment();
             self.poll();
-            // With a thousand groups a poll takes a while, and something changes all the time. Half of the time is left
-            // for everything else that keeps this node the leader.
-            let took = clock::moment().since(woken);
-            if took > SHORT_POLL {
-                tokio::time::sleep(took).await;
+            // With a thousand groups, polls are slow and changes are continuous. Leave half of the time to the tasks
+            // that keep this node the leader.
+            let elapsed = clock::moment().since(woken);
+            if elapsed > SHORT_POLL {
+                tokio::time::sleep(elapsed).await;
             }
         }
     }
@@ -205,8 +205,8 @@ impl LeaderLoop {
             return;
         }
         if let Some(engine) = node.engine() {
-            // The grant task may not have seen this state yet. A copy that was just revoked would still count as held, and
-            // be waited for once more.
+            // The grant task may not have seen this state yet. A just-revoked ownership would then still count as held,
+            // and its takeover delay would be applied again.
             node.leading.leases.follow(&engine);
         }
         let observed = &view::observations(node, &state);
@@ -236,7 +236,7 @@ impl LeaderLoop {
 /// Queues the results of steps for the next poll.
 fn answered(node: &Node, results: Vec<(Key, StepResult)>) {
     for (key, result) in &results {
-        tracing::debug!(?key, ?result, "answered");
+        tracing::debug!(?key, ?result, "step finished");
     }
     node.leading.lock().results.extend(results);
     node.leading.wake();

@@ -1,7 +1,7 @@
-//! Leases: the leader's grants around `execution::leader::grants`, and in [`renewal`] each node's requests.
+//! The leader's side of leases, which drives `execution::leader::grants`. [`renewal`] is the requesting side.
 //!
-//! The state machine is given the requests with their time of arrival, the marks of the rounds that a majority has
-//! answered, the voters' evidence about older leaders, and the database with the term of its latest entry.
+//! The state machine receives lease requests with their arrival times, the marks of the Raft rounds that a majority has
+//! acknowledged, the voters' evidence about earlier leaders, and the database state with the term of its latest entry.
 
 pub mod renewal;
 
@@ -28,12 +28,12 @@ const PROFILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// `inner` is locked before `voter` or `clocks`.
 pub struct Leases {
-    /// As old as this process.
+    /// Lives as long as the process, so it survives a restart of the engine.
     voter: Mutex<Voter>,
     inner: Mutex<Inner>,
     /// Counts grants.
     granted: watch::Sender<u64>,
-    /// The clocks of the other members. Every node keeps them, for when it becomes the leader.
+    /// The clocks of the other members. Every node tracks them, in case it becomes the leader.
     clocks: Mutex<Clocks>,
 }
 
@@ -81,18 +81,18 @@ impl Leases {
         }
     }
 
-    /// A heartbeat has arrived.
+    /// Records the sender's clock from a heartbeat.
     pub fn observe(&self, now: Moment, beat: &Heartbeat) {
         self.clocks().observe(now, beat.node, beat.incarnation, beat.boot);
     }
 
-    /// Takes in the database as this node has applied it.
+    /// Passes the locally applied database state to the grantor.
     pub fn follow(&self, engine: &TheEngine) {
         let (state, entry_term) = engine.applied();
         self.lock().grantor.apply_database(&state, entry_term.unwrap_or(0));
     }
 
-    /// Whether this node leads and knows all owners.
+    /// Whether this node is the leader and knows the owners of all groups.
     pub fn is_known(&self, node: &Node) -> bool {
         let term = node.engine().map(|engine| engine.term());
         term.is_some() && self.lock().grantor.known_term() == term
@@ -111,7 +111,7 @@ impl Leases {
         self.granted.send_modify(|count| *count += 1);
     }
 
-    /// When another node may take over the copy of a group that `owner` has.
+    /// The earliest time at which another node may take over the group from `owner`.
     pub fn takeover(&self, node: &Node, state: &ClusterState, group: &GroupName, owner: NodeId) -> Takeover {
         let Some(copy) = state.groups.get(group).and_then(|record| record.copies.get(&owner)) else {
             return Takeover::Now;
@@ -148,7 +148,7 @@ impl LeaseHooks for Leases {
     }
 }
 
-/// Answers a lease request once a majority has answered a round that began after it arrived.
+/// Responds to a lease request once a majority has acknowledged a round that began after the request arrived.
 pub async fn answer_request(node: &Arc<Node>, request: LeaseRequest) -> Option<LeaseGrant> {
     let engine = node.engine()?;
     let leases = &node.leading.leases;
@@ -160,17 +160,17 @@ pub async fn answer_request(node: &Arc<Node>, request: LeaseRequest) -> Option<L
         return None;
     }
     leases.grant(&engine);
-    let answered = async {
+    let wait_for_grant = async {
         loop {
             let latest = leases.lock().latest.get(&request.node).copied();
-            let mine = |grant: &LeaseGrant| grant.request.incarnation == request.incarnation;
-            if let Some(grant) = latest.filter(mine).filter(|grant| grant.request.number >= request.number) {
+            let is_same_incarnation = |grant: &LeaseGrant| grant.request.incarnation == request.incarnation;
+            if let Some(grant) = latest.filter(is_same_incarnation).filter(|grant| grant.request.number >= request.number) {
                 return Some(grant);
             }
             granted.changed().await.ok()?;
         }
     };
-    tokio::time::timeout(node.timers().lease, answered).await.ok()?
+    tokio::time::timeout(node.timers().lease, wait_for_grant).await.ok()?
 }
 
 /// Completes a change of profile: once all leases of the former profile have expired, the waits of the new one apply.
@@ -195,7 +195,7 @@ pub async fn settle_profile(node: Arc<Node>) {
     }
 }
 
-/// Grants leases whenever a majority has answered or the database has changed.
+/// Grants leases whenever a majority has acknowledged a round or the database has changed. Never returns.
 pub async fn run(node: Arc<Node>) {
     let leases = &node.leading.leases;
     loop {

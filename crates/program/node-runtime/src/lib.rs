@@ -1,16 +1,16 @@
-//! A node's part in its cluster.
+//! The runtime of a cluster node.
 //!
-//! * [`node`]: what the parts share; [`lifecycle`] starts and stops them, [`parts`] keeps them running.
-//! * [`engine`]: runs the cluster database; `write` changes it, wherever the leader is.
-//! * [`enter`] and [`hello`]: forming and joining a cluster, and meeting its members; [`heartbeat`]: who is up;
-//!   [`upgrade`]: which version they speak.
-//! * [`planning`], [`leading`]: plans, and the leader's half of carrying them out; [`leases`]: granting and renewing leases.
-//! * [`third_vote`]: the third vote of two nodes, in a place that runs no code.
+//! * [`node`]: the state that all tasks share. [`lifecycle`] starts and stops the tasks, and [`tasks`] restarts them.
+//! * [`engine`]: runs the cluster database. `write` changes it from any node.
+//! * [`enter`]: forming and joining a cluster. [`hello`]: the identity handshake. [`heartbeat`]: failure detection.
+//!   [`upgrade`]: raising the protocol version.
+//! * [`planning`], [`leading`]: making and executing plans. [`leases`]: granting and renewing leases.
+//! * [`third_vote`]: tiebreakers without a process (file share, disk or cloud witness, or fence devices).
 //! * [`running`]: the resources of this node, its lease gate and its watchdog.
-//! * [`status`], [`types`]: what people and agents ask; [`forecast`]: whether groups survive the loss of a node.
+//! * [`status`], [`types`]: status and resource type queries. [`forecast`]: whether groups survive the loss of a node.
 //!
-//! Components are managed by the crate `component-manager`, which the crate `daemon` joins to this one; the API server is
-//! in `daemon` too.
+//! Components are managed by the crate `component-manager`. The crate `daemon` connects it to this one, and contains
+//! the API server.
 
 pub mod config;
 pub mod confirm_down;

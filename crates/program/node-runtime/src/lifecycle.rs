@@ -1,4 +1,4 @@
-//! The start and the end of a node's parts.
+//! Starts and stops the background tasks of a node.
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
@@ -6,15 +6,15 @@ use crate::{disk_watch, engine, heartbeat, hello, leading, leases, parts, reconc
 use node_data::identity;
 use std::sync::Arc;
 
-/// Starts every part that needs no socket of the API.
+/// Starts all background tasks that do not need an API socket.
 pub fn start_parts(node: &Arc<Node>) {
     parts::keep_running(node, "cluster database", engine::run);
-    parts::keep_running(node, "greeting of members", hello::greet);
+    parts::keep_running(node, "hello handshake", hello::greet);
     parts::keep_running(node, "heartbeats", heartbeat::run);
     parts::keep_running(node, "cluster membership", reconcile::keep_members);
-    parts::keep_running(node, "record of this node", reconcile::keep_own_record);
-    parts::keep_running(node, "third vote", third_vote::check);
-    parts::keep_running(node, "vote of fence devices", third_vote::fence_vote::run);
+    parts::keep_running(node, "node record", reconcile::keep_own_record);
+    parts::keep_running(node, "tiebreaker checks", third_vote::check);
+    parts::keep_running(node, "fence device tiebreaker", third_vote::fence_vote::run);
     parts::keep_running(node, "quorum watch", reconcile::watch_quorum);
     parts::keep_running(node, "disk space watch", disk_watch::watch);
     parts::keep_running(
@@ -31,7 +31,7 @@ pub fn start_parts(node: &Arc<Node>) {
     parts::keep_running(node, "forecast", crate::forecast::run);
     parts::keep_running(node, "failover probes", crate::forecast::probe::run);
     parts::keep_running(node, "notifications", crate::hooks::notifications::run);
-    parts::keep_running(node, "checks of this node", crate::hooks::checks::run);
+    parts::keep_running(node, "node checks", crate::hooks::checks::run);
     parts::keep_running(node, "lease grants", leases::run);
     parts::keep_running(node, "reachability", leading::reachability::run);
     parts::keep_running(node, "profile changes", leases::settle_profile);
@@ -45,12 +45,12 @@ pub fn start_parts(node: &Arc<Node>) {
     parts::keep_running(node, "link states", running::link_watch::watch_links);
 }
 
-/// Takes on the identity that this node had before, if it can be used.
+/// Loads and activates the stored identity, if there is one. An unusable identity becomes an obstacle.
 pub fn load_identity(node: &Arc<Node>) {
     let identity = match identity::load(&node.dir) {
         Ok(None) => return,
         Ok(Some(identity)) if identity.node_name != *node.name() => Err(format!(
-            "{} is the identity of node {}, and steadfast.toml says that this is {}; correct `node` or `data_dir`",
+            "{} belongs to node {}, but steadfast.toml names this node {}; correct `node` or `data_dir`",
             node.dir.identity().display(),
             identity.node_name,
             node.name()
@@ -62,27 +62,27 @@ pub fn load_identity(node: &Arc<Node>) {
         let name = node.name();
         let next = format!(
             "on a healthy member: `steadfast node evict {name}` and `steadfast token create --node {name}`; \
-             then here: `steadfast join ADDRESS --token -` (the old files are kept)"
+             then on this node: `steadfast join ADDRESS --token -` (the old files are kept)"
         );
         node.log.raise(events::NeitherJoinNorForm { cause: cause.clone(), next: next.clone() });
         node.obstacle.send_replace(Obstacle::Unusable { problem: cause, next });
     }
 }
 
-/// Stops in order: another leads, everything is on disk, the socket is gone.
+/// Shuts down gracefully: moves or stops the groups, transfers leadership, flushes the log and removes the socket.
 pub async fn stop(node: &Arc<Node>, reason: &str) {
     let left = running::leaving::leave(node).await;
     running::watchdog::end(node).await;
     node.ends.store(true, std::sync::atomic::Ordering::Relaxed);
     if node.quorum().leader.is_some_and(|leader| Some(leader) == node.id()) {
-        node.hand_over("its daemon stops").await;
+        node.hand_over("its daemon is shutting down").await;
     }
     running::leaving::give_up_vote(node).await;
     if left == running::leaving::Left::Nothing {
         node.monitors.stop().await;
     }
     engine::stop(node).await;
-    // Without a database there are no leases any more: nothing is opened after this.
+    // Without a database no lease can be granted, so no gate is opened after this point.
     running::gates::dismiss_keeper(node);
     node.log.raise(events::DaemonStopped { reason: reason.to_owned() });
     node.log.flush().await;

@@ -1,7 +1,8 @@
-//! The node: what the parts of the daemon share.
+//! [`Node`]: the state that the daemon's tasks share.
 //!
-//! Every part is a task with one purpose that reads and writes here. Locks are held for a few instructions and never across
-//! an `await`.
+//! Tasks read and write this state, wake each other through it, and also call functions of each other's modules.
+//! Synchronous locks are never held across an `await`. The `tokio` mutexes are, because they serialize whole
+//! operations.
 
 pub mod obstacle;
 pub mod quorum;
@@ -35,16 +36,16 @@ use std::time::Duration;
 use store::engine::{Engine, Standing, Tokio};
 use tokio::sync::{Notify, watch};
 
-/// The engine of the daemon.
+/// The database engine on the Tokio runtime.
 pub type TheEngine = Engine<Tokio>;
 
-/// The state that the parts share.
+/// The state that the daemon's tasks share.
 pub struct Node {
-    /// The node's own file.
+    /// The node configuration.
     pub config: Config,
     /// The data directory.
     pub dir: Arc<DataDir>,
-    /// Every life of the data directory; the present one last.
+    /// The incarnations that have used this data directory, with the current one last.
     pub lives: Vec<Incarnation>,
     /// The event log.
     pub log: EventLog,
@@ -54,51 +55,51 @@ pub struct Node {
     pub monitors: Monitors,
     /// The resources that run here.
     pub running: Running,
-    /// The leader's knowledge and work.
+    /// The leader's state.
     pub leading: Leading,
     /// The forecast and its alarms.
     pub(crate) forecaster: crate::forecast::Forecaster,
-    /// Set once, when the daemon is asked to stop and what runs here is to leave.
+    /// Set once, when a graceful shutdown begins and the groups are to leave this node.
     pub leaves: AtomicBool,
-    /// The members.
+    /// The member directory.
     pub book: Book,
-    /// The ways to them.
+    /// The connections to the other members.
     pub links: Links,
-    /// The private key that this node joins with, and the certificate it shows until then.
+    /// The private key with which this node joins, and the certificate that it presents until then.
     pub stranger: tls::authority::Pair,
     /// The identity of this node in its cluster; changes at `init`, at `join`, and when it is evicted.
     pub identity: watch::Sender<Option<Arc<Identity>>>,
     /// The certificate and rules of the TLS listener.
     pub listener: watch::Sender<Arc<ServerConfig>>,
-    /// The obstacle that keeps this node from taking part, if there is one.
+    /// The obstacle that keeps this node from participating in the cluster, if there is one.
     pub obstacle: watch::Sender<Obstacle>,
-    /// One init or join at a time.
+    /// Serializes `init`, `join` and `quorum force`.
     pub entering: tokio::sync::Mutex<()>,
-    /// One change of the engine's membership at a time.
+    /// Serializes Raft membership changes and leadership transfers.
     pub changing_members: tokio::sync::Mutex<()>,
     /// The heartbeat sockets of this node's networks.
     pub sockets: Sockets,
-    /// Woken when the engine should be looked at anew.
+    /// Notified when the engine supervisor should re-evaluate whether the engine must run.
     pub engine_wanted: Notify,
-    /// What the witness said last when it greeted this node.
+    /// The latest hello from the witness.
     pub witness_hello: watch::Sender<Option<Hello>>,
-    /// The third vote, if it is in a place that runs no code.
+    /// The state of a tiebreaker that has no process.
     pub third_vote: ThirdVote,
-    /// What a node with the only vote waits for.
+    /// The confirmation that a sole voter needs before it elects itself.
     pub confirmation: Confirmation,
-    /// Woken when somebody is there who may not have been greeted yet.
+    /// Notified when a member may not have received this node's hello yet.
     pub greeting_wanted: Notify,
-    /// The members that did not answer the latest round of greetings.
+    /// The members that did not respond to the latest round of hellos.
     pub unanswered_greetings: watch::Sender<BTreeSet<NodeId>>,
-    /// Woken when the daemon is to stop in order and start the installed program.
+    /// Notified when the daemon is to shut down gracefully and execute the installed binary.
     pub restart_wanted: Notify,
-    /// Set once, when the daemon ends: what was stopped then is not started again.
+    /// Set once, when the daemon is about to exit, so that the engine is not restarted.
     pub ends: AtomicBool,
     engine: RwLock<Option<TheEngine>>,
     peers: Mutex<PeerTable>,
     incarnations: Mutex<Incarnations>,
     timers: RwLock<Timers>,
-    /// The heartbeats' key, with the identity that it was read from.
+    /// The cached heartbeat key, with the identity from which it was decoded.
     heartbeat_key: Mutex<Option<(Arc<Identity>, Key)>>,
 }
 
@@ -108,31 +109,31 @@ impl std::fmt::Debug for Node {
     }
 }
 
-/// The monitors of a node. Its first life is the data directory's for good.
-fn monitors(config: &Config, first_life: Incarnation, log: EventLog) -> Monitors {
-    let dirs = RuntimeDirs::of_node(config.node.as_str(), &config.socket, &first_life.to_string());
+/// Creates the monitors. Their runtime directories use the first incarnation, a permanent ID of the data directory.
+fn monitors(config: &Config, first_incarnation: Incarnation, log: EventLog) -> Monitors {
+    let dirs = RuntimeDirs::of_node(config.node.as_str(), &config.socket, &first_incarnation.to_string());
     Monitors::new(dirs, Program::built_in(), Program::plugin_host(), move |event| {
         log.raise(event);
     })
 }
 
 impl Node {
-    /// A node that takes no part in anything yet.
+    /// Creates a node that is not a member of any cluster yet.
     ///
     /// # Errors
-    /// [`TlsError`], if no key can be made.
+    /// Fails if the join key cannot be generated.
     pub fn new(
         config: Config,
         dir: DataDir,
-        lives: Vec<Incarnation>,
+        history: Vec<Incarnation>,
         log: EventLog,
         plan_record: PlanRecord,
     ) -> Result<Arc<Self>, TlsError> {
-        let stranger = tls::authority::stranger(&config.node)?;
-        let listener = tls::serve::stranger(&stranger.certificate, &stranger.key)?;
+        let join_key = tls::authority::stranger(&config.node)?;
+        let listener = tls::serve::stranger(&join_key.certificate, &join_key.key)?;
         let timers = Timers::for_profile(Profile::Default);
-        let incarnation = lives.last().copied().unwrap_or(Incarnation([0; 8]));
-        let monitors = monitors(&config, lives.first().copied().unwrap_or(incarnation), log.clone());
+        let incarnation = history.last().copied().unwrap_or(Incarnation([0; 8]));
+        let monitors = monitors(&config, history.first().copied().unwrap_or(incarnation), log.clone());
         let own_ips = config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
         Ok(Arc::new(Self {
             running: Running::new(&config),
@@ -141,7 +142,7 @@ impl Node {
             leaves: AtomicBool::new(false),
             book: Book::default(),
             links: Links::new(own_ips, incarnation),
-            stranger,
+            stranger: join_key,
             identity: watch::Sender::new(None),
             listener: watch::Sender::new(listener),
             obstacle: watch::Sender::new(Obstacle::default()),
@@ -163,14 +164,14 @@ impl Node {
             heartbeat_key: Mutex::default(),
             config,
             dir: Arc::new(dir),
-            lives,
+            lives: history,
             log,
             plan_record,
             monitors,
         }))
     }
 
-    /// This life.
+    /// The current incarnation of the daemon.
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.lives.last().copied().unwrap_or(Incarnation([0; 8]))
@@ -182,13 +183,13 @@ impl Node {
         &self.config.node
     }
 
-    /// This node's number, once it has one.
+    /// This node's ID, once it is a member.
     #[must_use]
     pub fn id(&self) -> Option<NodeId> {
         self.identity.borrow().as_ref().map(|identity| identity.node)
     }
 
-    /// The heartbeats' key, once there is one. Asked for with every datagram.
+    /// The heartbeat key, once this node is a member. Cached, because it is needed for every datagram.
     #[must_use]
     pub fn heartbeat_key(&self) -> Option<Key> {
         use base64::Engine as _;
@@ -203,17 +204,17 @@ impl Node {
         Some(key)
     }
 
-    /// Takes on an identity: what is shown, how calls are made, who is known.
+    /// Activates an identity: the listener's certificate, the client certificate and the member directory.
     ///
     /// # Errors
-    /// [`TlsError`], if its certificates are not usable; then nothing has changed.
+    /// Fails without changing anything if the certificates are not usable.
     pub fn become_member(&self, identity: Identity) -> Result<(), TlsError> {
         let server = tls::serve::member(&identity.certificate, &identity.key, &identity.ca_certificate)?;
         let client = tls::connect::member(&identity.certificate, &identity.key, &identity.ca_certificate)?;
         self.links.become_member(client, identity.cluster);
         self.book.begin(&identity.members);
         self.listener.send_replace(server);
-        // In this order: see `note_obstacle`.
+        // The identity must change before the obstacle is cleared: see `record_obstacle`.
         self.identity.send_replace(Some(Arc::new(identity)));
         self.obstacle.send_replace(Obstacle::default());
         self.follow_members();
@@ -221,22 +222,23 @@ impl Node {
         Ok(())
     }
 
-    /// Notes what a member answered to this node when it asked as `asked_as`, unless `stands` is
-    /// found already. Whether it was new. An answer to a former membership, that arrives after the
-    /// node has joined anew, says nothing of this one: the number changes before what was found is
-    /// cleared, and is compared while nobody else can clear it.
+    /// Records an obstacle that a member reported in response to a request sent as `asked_as`, unless `keep_current`
+    /// holds for the current obstacle. Returns whether it was recorded.
+    ///
+    /// A response that concerns a previous membership and arrives after the node has rejoined is ignored: the node ID
+    /// changes before the obstacle is cleared, and is compared here under the obstacle's lock.
     pub fn note_obstacle(
         &self,
         asked_as: NodeId,
         found: Obstacle,
-        stands: impl Fn(&Obstacle) -> bool,
+        keep_current: impl Fn(&Obstacle) -> bool,
     ) -> bool {
-        self.obstacle.send_if_modified(|own| {
-            let fresh = self.id() == Some(asked_as) && !stands(own);
-            if fresh {
-                *own = found;
+        self.obstacle.send_if_modified(|current| {
+            let is_new = self.id() == Some(asked_as) && !keep_current(current);
+            if is_new {
+                *current = found;
             }
-            fresh
+            is_new
         })
     }
 
@@ -246,30 +248,30 @@ impl Node {
         self.engine.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Puts an engine in place, or takes it away.
+    /// Installs or removes the engine, and returns the previous one.
     pub fn set_engine(&self, engine: Option<TheEngine>) -> Option<TheEngine> {
         std::mem::replace(&mut *self.engine.write().unwrap_or_else(PoisonError::into_inner), engine)
     }
 
-    /// The cluster database as this node has it; empty before there is one.
+    /// The locally applied state of the cluster database; empty while the engine is not running.
     #[must_use]
     pub fn state(&self) -> Arc<ClusterState> {
         self.engine().map(|engine| engine.state()).unwrap_or_default()
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.engine()?.leader()
     }
 
-    /// How the engine stands.
+    /// The Raft status of the engine.
     #[must_use]
     pub fn standing(&self) -> Option<Standing> {
         self.engine().map(|engine| engine.standing())
     }
 
-    /// The timers in force.
+    /// The active timers.
     #[must_use]
     pub fn timers(&self) -> Timers {
         *self.timers.read().unwrap_or_else(PoisonError::into_inner)
@@ -281,36 +283,35 @@ impl Node {
         let now = node_data::clock::moment();
         self.peers(|peers| {
             peers.set_silence(timers.silence);
-            // Those whose heartbeats came seldom until now get the time to send them more often.
+            // Give the peers time to switch to a shorter heartbeat interval.
             peers.forgive(now);
         });
-        self.incarnations(|lives| lives.set_timers(timers.contest, timers.heartbeat));
+        self.incarnations(|table| table.set_timers(timers.contest, timers.heartbeat));
     }
 
-    /// Looks at, or changes, who was heard from. The lock is held for `look` alone, which must not
-    /// ask the node for anything else.
-    pub fn peers<R>(&self, look: impl FnOnce(&mut PeerTable) -> R) -> R {
-        look(&mut self.peers.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Calls `access` with the peer table locked. `access` must not call other methods of the node, which may deadlock.
+    pub fn peers<R>(&self, access: impl FnOnce(&mut PeerTable) -> R) -> R {
+        access(&mut self.peers.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Looks at, or changes, which life of each node is listened to. As for [`Self::peers`].
-    pub fn incarnations<R>(&self, look: impl FnOnce(&mut Incarnations) -> R) -> R {
-        look(&mut self.incarnations.lock().unwrap_or_else(PoisonError::into_inner))
+    /// As [`Self::peers`], for the table of each node's accepted incarnation.
+    pub fn incarnations<R>(&self, access: impl FnOnce(&mut Incarnations) -> R) -> R {
+        access(&mut self.incarnations.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Whether a node is heard from; this one is.
+    /// Whether a member is up: it is this node, its heartbeats arrive, or it is a tiebreaker that passed its check.
     #[must_use]
     pub fn is_up(&self, id: NodeId) -> bool {
         Some(id) == self.id() || self.peers(|peers| peers.is_up(id)) || self.third_vote.is_up(id)
     }
 
-    /// Whether one network of another node is heard from.
+    /// Whether heartbeats from another node arrive on one of its networks.
     #[must_use]
     pub fn is_network_up(&self, id: NodeId, network: usize) -> bool {
         self.peers(|peers| peers.is_network_up(id, network))
     }
 
-    /// How long ago another node was last heard from.
+    /// The time since the last heartbeat from another node.
     #[must_use]
     pub fn last_seen(&self, id: NodeId) -> Option<Duration> {
         let now = node_data::clock::moment();
@@ -323,7 +324,7 @@ impl Node {
         self.other_members().into_iter().filter(|member| !member.witness).collect()
     }
 
-    /// The other members that run a program: nodes and witnesses.
+    /// The other members that run a process: nodes and witnesses.
     #[must_use]
     pub fn other_members(&self) -> Vec<MemberHint> {
         let own = self.id();
@@ -331,42 +332,42 @@ impl Node {
         self.book.members().into_iter().filter(runs).collect()
     }
 
-    /// The peer table follows the book.
+    /// Updates the peer table from the member directory.
     pub fn follow_members(&self) {
         let others: BTreeMap<NodeId, usize> =
             self.other_members().into_iter().map(|member| (member.id, member.endpoints.len())).collect();
         self.peers(|peers| peers.set_members(&others));
     }
 
-    /// Calls a member.
+    /// Sends a request to a member.
     ///
     /// # Errors
-    /// [`CallError`].
+    /// Fails if the member is unknown, does not respond in time, or rejects the request.
     pub async fn call(
         &self,
         to: NodeId,
         path: &str,
         body: Bytes,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
         let member = self.book.member(to).ok_or(CallError::NoAddress)?;
-        self.links.call(&member, |network| self.is_network_up(to, network), path, body, limit).await
+        self.links.call(&member, |network| self.is_network_up(to, network), path, body, timeout).await
     }
 
-    /// Calls a member with JSON.
+    /// Sends a JSON request to a member, and decodes the response.
     ///
     /// # Errors
-    /// [`CallError`]; an answer that is not what was expected counts as none.
+    /// As [`Self::call`]. A response that cannot be decoded counts as no response.
     pub async fn call_json<T: serde::de::DeserializeOwned>(
         &self,
         to: NodeId,
         path: &str,
         body: &impl serde::Serialize,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<T, CallError> {
-        let unreadable = |error: serde_json::Error| CallError::NoAnswer(format!("not understood: {error}"));
+        let unreadable = |error: serde_json::Error| CallError::NoAnswer(format!("invalid JSON: {error}"));
         let body = serde_json::to_vec(body).map_err(unreadable)?;
-        let answer = self.call(to, path, body.into(), limit).await?;
-        serde_json::from_slice(&answer).map_err(unreadable)
+        let response = self.call(to, path, body.into(), timeout).await?;
+        serde_json::from_slice(&response).map_err(unreadable)
     }
 }

@@ -1,11 +1,11 @@
-//! Planning: the planner's inputs, and plans made of them.
+//! Gathers the planner's inputs, and calls the planner.
 //!
-//! The inputs come from the cluster database, from the heartbeats, and from what nodes report (`view`);
-//! what to do about it is decided by the crate `planner`; `node_data::plan_record` keeps both, so that anybody can
-//! ask later why the cluster did what it did, and what another file would have made of it.
+//! The inputs come from the cluster database, heartbeats and node reports (`view`). The crate `planner` makes the
+//! decisions. `node_data::plan_record` stores inputs and plans, so that an administrator can later find out why the
+//! cluster acted as it did, and what a different configuration would have done.
 //!
-//! Any node can plan, and does when it is asked (`GET /v1/plan`), from what the leader knows if that can
-//! be reached. Only the leader's own plans count, and those are made and carried out in `leading`.
+//! Any node can plan on request (`GET /v1/plan`), using the leader's knowledge if the leader is reachable. Only the
+//! leader's own plans are executed; see `leading`.
 
 pub mod moves;
 pub mod view;
@@ -16,7 +16,7 @@ use node_data::{clock, spec_without_live_migration};
 use planner::{Now, Plan, View};
 use std::sync::Arc;
 
-/// Plans on a thread of its own: in a large cluster that takes longer than a heartbeat may be late.
+/// Plans on a separate thread, because in a large cluster planning would delay heartbeats too long.
 pub async fn plan(state: Arc<ClusterState>, view: View) -> (View, Plan) {
     let planned = scheduling::run_below_real_time(move || {
         let plan = plan_here(&state, &view);
@@ -24,9 +24,9 @@ pub async fn plan(state: Arc<ClusterState>, view: View) -> (View, Plan) {
     });
     match planned.await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(planned) => planned,
-        // A defect: this part ends with it, which is told, and begins anew.
+        // A bug: propagate the panic to the calling task.
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // Nobody cancels it but the end of the runtime.
+        // Only the shutdown of the runtime cancels the task.
         Err(Err(_)) => std::future::pending().await,
     }
 }
@@ -36,15 +36,14 @@ pub fn plan_here(state: &ClusterState, view: &View) -> Plan {
     planner::plan(&spec_without_live_migration(&state.spec), view)
 }
 
-/// Whether this node leads, with a majority behind it.
+/// Whether this node is the leader and has quorum.
 pub fn leads(node: &Node) -> bool {
     let own = node.id();
-    // Asked many times a second: whether a majority is there matters only to the one who leads.
+    // Called many times a second, so the more expensive quorum check runs only on the leader.
     own.is_some() && node.leader() == own && node.quorum().leader == own
 }
 
-/// The present, as the calendar of this machine has it. Where the machine's time zone cannot be read it is
-/// UTC's.
+/// The current time in this machine's time zone, or in UTC if the time zone cannot be read.
 pub fn now() -> Now {
     let unix_ms = clock::wall().unix_ms();
     let at = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());

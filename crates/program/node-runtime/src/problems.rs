@@ -1,23 +1,23 @@
-//! Problems that several parts of the daemon return, in the form in which nodes and clients receive them.
+//! Constructors for errors that several modules return to peers and API clients.
 
 use api::{Problem, ProblemKind};
 use model::stored::Rejection;
 
-/// The refusal of a change by the cluster database, as a problem.
+/// Converts a rejection by the cluster database into a problem.
 #[must_use]
-pub fn rejected(why: &Rejection) -> Problem {
-    let kind = match why {
+pub fn rejected(rejection: &Rejection) -> Problem {
+    let kind = match rejection {
         Rejection::UnknownNode { .. }
         | Rejection::UnknownCredential { .. }
         | Rejection::UnknownSigner { .. } => ProblemKind::NotFound,
         Rejection::NotFormed => ProblemKind::NoCluster,
         _ => ProblemKind::Conflict,
     };
-    Problem::new(kind, why.to_string())
+    Problem::new(kind, rejection.to_string())
 }
 
-/// A defect, or a local failure that nothing in the request explains.
+/// A problem for a bug or a local failure that the request did not cause.
 #[must_use]
-pub fn internal(what: &str, why: &dyn std::fmt::Display) -> Problem {
-    Problem::new(ProblemKind::Internal, format!("{what}: {why}")).next("journalctl -u steadfast -e")
+pub fn internal(context: &str, error: &dyn std::fmt::Display) -> Problem {
+    Problem::new(ProblemKind::Internal, format!("{context}: {error}")).next("journalctl -u steadfast -e")
 }

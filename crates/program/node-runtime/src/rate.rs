@@ -1,14 +1,14 @@
-//! Limits the events that strangers can cause, so that they do not fill the event log.
+//! Rate-limits the events that unauthenticated clients can cause, so that they cannot flood the event log.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long is counted before the next event about the same source.
+/// The minimum interval between two events about the same source.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// So many sources are counted separately; one more, and the oldest is forgotten.
+/// The maximum number of tracked sources. Beyond it, the source with the oldest event is dropped.
 const MOST_SOURCES: usize = 64;
 
 struct Source {
@@ -21,7 +21,7 @@ struct Source {
 pub struct PerSource(Mutex<BTreeMap<IpAddr, Source>>);
 
 impl PerSource {
-    /// Counts one more from `source`. Returns how many there were since the last event, if another is due.
+    /// Counts an occurrence from `source`. If an event is due, returns the number of occurrences since the last one.
     pub fn count(&self, source: IpAddr) -> Option<u64> {
         let now = Instant::now();
         let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,5 +1,5 @@
-//! Reconcilers: each looks at what is and at what should be, and takes one step. They take no
-//! hints and keep no memory, so a step that was lost is taken at the next look.
+//! Reconcilers. Each compares the actual state with the desired state, and takes one step. They are level-triggered, so
+//! a lost step is repeated at the next poll.
 
 mod members;
 mod own_record;

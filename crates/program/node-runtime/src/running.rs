@@ -1,24 +1,25 @@
-//! The resources on this node: the shell around `execution::Runner`.
+//! Runs the resources of this node: the I/O layer around `execution::Runner`.
 //!
-//! One lock holds the runner, the gate, and what the monitors were told; whoever has news for the runner takes
-//! it, gives the news, and carries out what follows before letting go. So gates are written in the order in
-//! which they were decided, and nothing is started before its gate is open. What takes time (a monitor's call, a write to the
-//! database) goes on beside it, and its end is news again.
+//! One lock protects the runner, the gates and the state sent to the monitors. A caller with input for the runner takes
+//! the lock, passes the input, and applies all resulting effects before releasing it. Gates are therefore written in
+//! the order of the decisions, and no resource starts before its gate is open. Slow operations (monitor calls, database
+//! writes) run as separate tasks, whose results are new input.
 //!
-//! * `agents`: what agents ask of the cluster, and note for it.
+//! * `agents`: the view of the cluster that agents query. `notes`: the scores and attributes that they set.
 //! * `alarms`: settings that cannot protect their resources.
 //! * `units`: the cgroups in which systemd services are gated.
-//! * `gates`: the lease gate of this node, and `keeper`: who holds it while there is no daemon.
-//! * `reporting`: telling the leader what runs here.
-//! * `restarts`: the pause of a node that is restarted again and again.
-//! * `lifetimes`: what is beneath the gate.
-//! * `storage`: the storage that programs here can write to.
-//! * `start_notes`: the parameters with which resources were started, for the next life of this daemon.
-//! * `strays`: clustered addresses that somebody has given to this node by hand.
-//! * `leaving`: the daemon is asked to stop.
-//! * `notify`: copies of what has roles hear of each other.
-//! * `watchdog`: what ends this machine where nothing else ends what runs here.
-//! * `awake`: the machine is asked not to sleep.
+//! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
+//! * `reporting`: resource reports to the leader.
+//! * `restarts`: pausing a node after repeated watchdog resets.
+//! * `lifetimes`: kernel lifetimes of virtual IPs, a second protection behind the gate.
+//! * `link_watch`: network interfaces that are down.
+//! * `storage`: the storage that programs on this node can write to.
+//! * `start_notes`: the start parameters of resources, saved for the next incarnation of the daemon.
+//! * `strays`: virtual IPs that were added to this node manually.
+//! * `shutdown`: moving and stopping groups when the daemon shuts down.
+//! * `notify`: OCF notifications between the instances of a clone.
+//! * `watchdog`: resets this machine if nothing else can stop its resources.
+//! * `sleep_inhibitor`: prevents suspend while groups are running.
 
 pub mod agents;
 pub mod alarms;
@@ -58,7 +59,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::AbortHandle;
 use watchdog::Watchdog;
 
-/// A write of this node about itself that found no majority is tried again so much later.
+/// The delay before a failed write about this node is retried, for example while there is no quorum.
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// The resources that run here.
@@ -66,38 +67,38 @@ pub struct Running {
     inner: Mutex<Inner>,
     /// The number of the latest report.
     pub changes: watch::Sender<u64>,
-    /// Restarts this node where nothing else helps.
+    /// Resets this machine if nothing else can stop its resources.
     pub watchdog: Watchdog,
     pub(crate) fence_target: FenceTarget,
-    /// Limits the writes about this node that are under way.
+    /// Limits the concurrent writes about this node.
     turns: Semaphore,
 }
 
-/// Writes about this node that are under way at a time. Each has a connection to the leader for itself, and a new
+/// The maximum number of concurrent writes about this node. Each needs its own connection to the leader, and a new
 /// connection costs more than a write.
 const WRITES_AT_A_TIME: usize = 4;
 
 struct Inner {
-    /// None before this node belongs to a cluster.
+    /// `None` until this node is a member of a cluster.
     runner: Option<Runner>,
     /// The membership for which the runner was made. It changes if the node joins again after an eviction.
     membership: Option<(ClusterId, NodeId)>,
     gates: Gates,
-    /// Calls that go on.
+    /// The monitor calls in progress, by call ID.
     calls: BTreeMap<u64, AbortHandle>,
-    /// What agents here were told of the attributes in the database.
+    /// The database attributes as last sent to the local monitors.
     attributes: notes::KeptAttributes,
-    /// The nodes that have told what agents noted about them, since they are up.
+    /// The nodes whose agent notes have been received since they came up.
     heard: BTreeSet<NodeId>,
 }
 
-/// The present time, by both clocks.
+/// The current time on the boot clock and the wall clock.
 pub fn now() -> Clock {
     Clock { boot: clock::moment(), wall: clock::wall() }
 }
 
 impl Running {
-    /// Nothing runs yet.
+    /// Creates the state of a node that runs no resources yet.
     #[must_use]
     pub fn new(config: &Config) -> Self {
         let (runner, calls) = (None, BTreeMap::new());
@@ -115,7 +116,7 @@ impl Running {
     }
 
     async fn propose_in_turn(&self, node: &Node, proposal: Proposal) -> Result<Outcome, Problem> {
-        let _turn = self.turns.acquire().await;
+        let _permit = self.turns.acquire().await;
         node.propose(proposal).await
     }
 
@@ -123,48 +124,48 @@ impl Running {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The report of this node, with the changes since an earlier one; none before there is a cluster.
+    /// This node's report, with the changes after report number `since`; `None` until this node is a member.
     pub fn report(&self, since: u64) -> Option<Report> {
         self.lock().runner.as_ref().map(|runner| runner.report(since))
     }
 
-    /// Whether what runs here follows the database as of then.
+    /// Whether the runner has applied the database up to `revision`.
     pub fn has_applied(&self, revision: Revision) -> bool {
         self.lock().runner.as_ref().is_some_and(|runner| runner.revision() >= revision)
     }
 
-    /// How much is left of this node's lease.
+    /// The remaining time of this node's lease.
     pub fn remaining(&self) -> Option<Duration> {
         self.lock().runner.as_ref().map(|runner| runner.remaining(now()))
     }
 
-    /// The means that keep resources from running here without a lease.
+    /// The mechanisms that keep resources from running on this node without a lease.
     pub fn means(&self) -> NodeMeans {
         let watchdog = self.watchdog.promised();
         let sbd = self.fence_target.runs_sbd.load(std::sync::atomic::Ordering::Relaxed);
         NodeMeans { watchdog, sbd, ..self.lock().gates.means() }
     }
 
-    /// Whether nothing of the cluster is open here.
+    /// Whether no group is open on this node.
     pub fn is_empty(&self) -> bool {
         self.lock().runner.as_ref().is_none_or(Runner::is_empty)
     }
 
-    /// The lifetimes of addresses, beneath the gate.
+    /// The kernel lifetimes of the virtual IPs.
     pub fn lifetimes(&self) -> Lifetimes {
         self.lock().gates.lifetimes().clone()
     }
 }
 
-/// Gives news to the runner, and carries out what follows.
-pub fn with<R>(node: &Arc<Node>, news: impl FnOnce(&mut Runner) -> R) -> Option<R> {
+/// Calls `update` with the runner locked, and applies the resulting effects. Returns `None` if there is no runner yet.
+pub fn with<R>(node: &Arc<Node>, update: impl FnOnce(&mut Runner) -> R) -> Option<R> {
     let mut inner = node.running.lock();
     let inner = &mut *inner;
     let runner = inner.runner.as_mut()?;
-    let result = news(runner);
+    let result = update(runner);
     let mut renewed = BTreeMap::new();
     loop {
-        // First of all: what is opened now depends on it.
+        // Update the watchdog deadline first: groups that the effects open depend on it.
         node.running.watchdog.follow(|| runner.feeding(&inner.gates.means()));
         let effects = runner.effects();
         if effects.is_empty() {
@@ -174,7 +175,7 @@ pub fn with<R>(node: &Arc<Node>, news: impl FnOnce(&mut Runner) -> R) -> Option<
             carry_out(node, runner, &mut inner.gates, &mut inner.calls, &mut renewed, effect);
         }
     }
-    // All of them have the lease of the node: one message, however many they are.
+    // All groups share the node's lease, so one message renews any number of them.
     for (until, groups) in renewed {
         node.monitors.renew(groups, until);
     }
@@ -183,25 +184,25 @@ pub fn with<R>(node: &Arc<Node>, news: impl FnOnce(&mut Runner) -> R) -> Option<
     Some(result)
 }
 
-/// Other timers are in force.
+/// Passes the current lease settings to the runner after the timers have changed.
 pub fn set_settings(node: &Arc<Node>) {
     let settings = lease::settings(node);
     with(node, |runner| runner.set_settings(settings));
 }
 
-/// The database has changed here.
+/// Passes a newly applied database state to the monitors and the runner.
 pub fn applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
     begin(node, id);
     if let Some(cluster) = &state.cluster {
         follow_membership(node, cluster.id, id);
-        // First of all: whoever is started now asks for it.
+        // Update the monitors first: agents that are started below query the cluster state.
         agents::update_monitors(node);
         notes::follow_database(node, state);
         let settings = lease::settings(node);
-        let keeps_its_word = gates::keeps_its_word(node, id, state);
+        let matches_record = gates::keeps_its_word(node, id, state);
         let owns_first_group = with(node, |runner| {
-            runner.keeps_its_word(keeps_its_word);
-            // What is vouched for of pauses may be otherwise.
+            runner.keeps_its_word(matches_record);
+            // `assume_pause_below` may have changed.
             runner.set_settings(settings);
             execution::member::apply_database(runner, now(), id, state)
         });
@@ -211,7 +212,7 @@ pub fn applied(node: &Arc<Node>, id: NodeId, state: &ClusterState) {
     }
 }
 
-/// A runner from the moment on at which this node belongs to a cluster.
+/// Creates the runner and opens the gate, unless that has been done already.
 fn begin(node: &Arc<Node>, id: NodeId) {
     let settings = lease::settings(node);
     let mut inner = node.running.lock();
@@ -236,55 +237,56 @@ fn follow_membership(node: &Node, cluster: ClusterId, id: NodeId) {
     }
 }
 
-/// Follows the leader's order; this report and later ones tell of it.
+/// Executes an order of the leader. Returns the incarnation, and the number of the first report that reflects the
+/// order.
 pub fn order(node: &Arc<Node>, order: &Order) -> Result<(Incarnation, u64), String> {
-    if let Some(why) = unusable(node, order) {
-        return Err(why);
+    if let Some(reason) = unusable(node, order) {
+        return Err(reason);
     }
     let done = with(node, |runner| runner.order(now(), order));
-    tracing::debug!(?order, ?done, "ordered");
+    tracing::debug!(?order, ?done, "order received");
     match done {
-        None => Err("this node belongs to no cluster".to_owned()),
+        None => Err("this node is not a member of a cluster".to_owned()),
         Some(Ok(number)) => Ok((node.incarnation(), number)),
         Some(Err(refused)) => Err(refused.to_string()),
     }
 }
 
-/// As [`order`], several. Whoever else has to do something has his turn between them.
+/// As [`execute_order`], for several orders. Yields to other tasks after each.
 pub async fn orders(node: &Arc<Node>, orders: &[&Order]) -> Vec<Result<(Incarnation, u64), String>> {
-    let mut answers = Vec::new();
-    for one in orders {
-        answers.push(order(node, one));
+    let mut results = Vec::new();
+    for next_order in orders {
+        results.push(order(node, next_order));
         tokio::task::yield_now().await;
     }
-    answers
+    results
 }
 
-/// Why nothing of a type can be started here. What the database says of a type may be older than its last change, and a
-/// start that cannot be tried leaves something that can be neither started nor stopped.
+/// The reason why a start order must be rejected because its plug-in is unusable on this node. The status in the
+/// database may be outdated, and a start that cannot be attempted leaves a resource that can neither start nor stop.
 fn unusable(node: &Node, order: &Order) -> Option<String> {
     let resource = order.resource.as_ref().filter(|_| order.action == planner::Action::Start)?;
     let state = node.state();
     let group = state.spec.group(&order.group)?;
-    let kind = &group.resources.iter().find(|one| one.name == *resource)?.kind;
+    let kind = &group.resources.iter().find(|spec| spec.name == *resource)?.kind;
     state.spec.library(kind)?;
     match node.monitors.standings().remove(kind) {
         Some(Ok(())) => None,
-        Some(Err(problem)) => Some(format!("{kind} cannot be used here: {}", problem.reason)),
-        None => Some(format!("{kind} is being loaded")),
+        Some(Err(problem)) => Some(format!("type {kind} is unusable on this node: {}", problem.reason)),
+        None => Some(format!("type {kind} is still being loaded")),
     }
 }
 
-/// Hears what monitors notice, for ever.
+/// Passes the events of the monitors to the runner, until their channel closes.
 pub async fn listen(node: Arc<Node>) {
-    let mut news = node.monitors.news();
+    let mut events = node.monitors.news();
     loop {
-        match news.recv().await {
+        match events.recv().await {
             Ok(Change::Changed { id, outcome, .. } | Change::Adopted { id, outcome }) => {
                 with(&node, |runner| runner.noticed(now(), &id, &outcome));
             }
             Ok(Change::Noted(note)) => notes::share(&node, &note),
-            // It is an event, and changes nothing here.
+            // A duplicate address is only logged as an event.
             Ok(Change::DuplicateAddress(_)) => {}
             Err(tokio::sync::broadcast::error::RecvError::Lagged(_)) => {}
             Err(tokio::sync::broadcast::error::RecvError::Closed) => return,
@@ -302,8 +304,8 @@ fn carry_out(
 ) {
     match effect {
         Effect::Open(instance) => {
-            // Its type may have been registered by the same change of the file, and a resource of a type that
-            // nobody serves would fail. `reconcile::types` sees to it too, a little later.
+            // The same configuration change may have registered the type, and a resource fails if no monitor serves
+            // its type. `reconcile::types` registers types too, but later.
             node.monitors.register(&node.state().spec.types);
             let id = instance.id.clone();
             node.monitors.open(instance);
@@ -317,8 +319,8 @@ fn carry_out(
         Effect::StrayAddress(id, address) => strays::raise(node, id, address),
         Effect::Watch(id, on) => node.monitors.watch(&id, on),
         Effect::Call { call, id, verb, within, arguments } => {
-            let takes_away = matches!(verb, Verb::Offline | Verb::Terminate | Verb::Demote);
-            let cancelled = takes_away.then(|| gates.lifetimes().cancel_extensions());
+            let is_stopping = matches!(verb, Verb::Offline | Verb::Terminate | Verb::Demote);
+            let cancelled = is_stopping.then(|| gates.lifetimes().cancel_extensions());
             let node = node.clone();
             let task = tokio::spawn(async move {
                 if let Some(cancelled) = cancelled {
@@ -333,10 +335,10 @@ fn carry_out(
                 task.abort();
             }
         }
-        Effect::OpenGate { pair, targets, until, found, stops: order } => {
-            node.monitors.lease(&pair.group, until, &order);
+        Effect::OpenGate { pair: ownership, targets, until, found, stops: order } => {
+            node.monitors.lease(&ownership.group, until, &order);
             let opened = gates.open_for(&targets, until, found);
-            runner.gate_opened(now(), &pair, opened);
+            runner.gate_opened(now(), &ownership, opened);
         }
         Effect::Renew { group, targets, up, until } => {
             gates.renew(&targets, &up, until);
@@ -349,7 +351,7 @@ fn carry_out(
         }
         Effect::StopOrder { group, until, stops } => node.monitors.lease(&group, until, &stops),
         Effect::RemoveGates(targets) => gates.remove(&targets),
-        Effect::Release(pair) => release(node, pair),
+        Effect::Release(ownership) => release(node, ownership),
         Effect::Record(group, failure) => record_failure(node, group, failure),
         Effect::Propose(command) => propose_once(node, command),
         Effect::Notify(notice) => raise(node, notice),
@@ -369,14 +371,14 @@ async fn call_monitor(
         Ok(()) => notify::call(node, id, verb, within, arguments).await,
         Err(problem) => resource_api::Outcome::failed(resource_api::Failure::Generic, problem),
     };
-    tracing::debug!(%id, %verb, %outcome, "answered");
+    tracing::debug!(%id, %verb, %outcome, "monitor call finished");
     node.running.lock().calls.remove(&call);
     with(node, |runner| runner.outcome(now(), call, &outcome));
 }
 
-fn release(node: &Arc<Node>, pair: ::lease::Pair) {
+fn release(node: &Arc<Node>, ownership: ::lease::Pair) {
     let Some(id) = node.id() else { return };
-    let copies = vec![(pair.group, pair.generation)];
+    let copies = vec![(ownership.group, ownership.generation)];
     write_down(node, clock::wall(), Command::Release { node: id, copies }, |_| {});
 }
 
@@ -393,7 +395,7 @@ fn propose_once(node: &Arc<Node>, command: Command) {
     let node = node.clone();
     tokio::spawn(async move {
         if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
-            tracing::debug!(%problem, "a record of this node was not updated; the runner proposes it again");
+            tracing::debug!(%problem, "could not update a record of this node; the runner will retry");
         }
     });
 }
@@ -410,7 +412,7 @@ fn raise(node: &Node, notice: Notice) {
     }
 }
 
-/// Writes something about this node into the database, as soon as there is a majority.
+/// Writes a command in the background, retrying until it has an outcome, and then calls `then`.
 fn write_down(
     node: &Arc<Node>,
     at: model::Timestamp,

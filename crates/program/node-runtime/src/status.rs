@@ -1,5 +1,5 @@
-//! What `status` says: a view of what is known here, computed anew each time. It waits for nobody but, for
-//! half a second, for the leader, which knows what runs everywhere.
+//! Builds the response of `status` from this node's current knowledge. The only remote request is to the leader, for
+//! the state of the groups, and it times out after half a second.
 
 pub(crate) mod alarms;
 pub mod groups;
@@ -22,13 +22,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use store::engine::Stopped;
 
-/// The cluster as this node knows it; without the generation of the baseline and the alarms about it, which the daemon
-/// adds.
+/// The cluster status as seen from this node. The daemon adds the baseline generation and the alarms about it.
 pub async fn status(node: &Arc<Node>) -> Status {
     status_with_groups(node, groups::cluster_groups(node).await)
 }
 
-/// As [`status`], without asking anybody.
+/// As [`status`], with the given groups and without a remote request.
 pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Status {
     let state = node.state();
     let quorum = node.quorum();
@@ -64,23 +63,23 @@ pub fn status_with_groups(node: &Arc<Node>, known: groups::ClusterGroups) -> Sta
     }
 }
 
-/// The witness, in a line.
+/// A one-line summary of the tiebreaker. The CLI parses ` at ` and `: up` in it (`offline/snapshot.rs`).
 fn witness(node: &Node, state: &ClusterState) -> Option<String> {
     let (id, record) = state.witnesses.first_key_value()?;
     let votes = node.standing().is_some_and(|standing| standing.voters.contains(id));
     if let Some(place) = &record.place {
-        let heard = if node.is_up(*id) { "up" } else { "does not answer" };
-        let part = if votes { "votes when it is needed" } else { "rests: its vote is not needed now" };
+        let health = if node.is_up(*id) { "up" } else { "not responding" };
+        let role = if votes { "votes when needed" } else { "standby (its vote is not needed now)" };
         let at = if is_fence(place) { "the fence devices" } else { place.at.as_str() };
-        return Some(format!("{} in {at}: {heard}, {part}", record.name));
+        return Some(format!("{} in {at}: {health}, {role}", record.name));
     }
-    let heard = if node.is_up(*id) { "up" } else { "not heard from" };
-    let part = if votes { "votes" } else { "rests: its vote is not needed now" };
+    let health = if node.is_up(*id) { "up" } else { "no heartbeat" };
+    let role = if votes { "votes" } else { "standby (its vote is not needed now)" };
     let at = record.endpoints.first().map(|endpoint| format!(" at {endpoint}")).unwrap_or_default();
-    Some(format!("{}{at}: {heard}, {part}", record.name))
+    Some(format!("{}{at}: {health}, {role}", record.name))
 }
 
-/// The rollout that is under way, in a line.
+/// A one-line summary of the rollout in progress.
 fn rollout(state: &ClusterState) -> Option<String> {
     let rollout = state.rollout.as_ref().filter(|rollout| !rollout.is_over())?;
     let at = match (&rollout.state, &rollout.turn) {
@@ -90,7 +89,7 @@ fn rollout(state: &ClusterState) -> Option<String> {
             let name = state.nodes.get(&turn.node).map_or("a node", |record| record.name.as_str());
             format!("{name} is {}", turn.stage)
         }
-        _ => "waits".to_owned(),
+        _ => "waiting".to_owned(),
     };
     Some(format!(
         "{} ({}, {} of {} nodes done, {at})",
@@ -107,8 +106,8 @@ fn database(node: &Node) -> Database {
         Obstacle::Unusable { problem, .. } => ("unusable", Some(problem.clone())),
         Obstacle::Diverged { .. } => ("unusable", Some(Stopped::Diverged.to_string())),
         Obstacle::Stopped { problem } => ("stopped", Some(problem.clone())),
-        _ if node.id().is_none() => ("none", Some("this node belongs to no cluster".to_owned())),
-        _ if node.engine().is_none() => ("stopped", Some("it is being opened".to_owned())),
+        _ if node.id().is_none() => ("none", Some("this node is not a member of a cluster".to_owned())),
+        _ if node.engine().is_none() => ("stopped", Some("the database is being opened".to_owned())),
         _ => ("ok", None),
     };
     Database { state: state.to_owned(), reason, free_bytes }
@@ -121,25 +120,25 @@ fn shown(
     record: &NodeRecord,
     attributes: Option<BTreeMap<String, String>>,
 ) -> NodeShown {
-    let own = node.id() == Some(id);
+    let is_local = node.id() == Some(id);
     let standing = node.standing();
     NodeShown {
         name: record.name.to_string(),
         id: id.0,
         state: node_state(view::standing(node, state, node.quorum().has, id, record)),
         voter: standing.is_some_and(|standing| standing.voters.contains(&id)),
-        lease_remaining_ms: own
+        lease_remaining_ms: is_local
             .then(|| node.running.remaining())
             .flatten()
             .map(|left| left.as_millis() as u64),
-        last_seen_ms: node.last_seen(id).filter(|_| !own).map(|ago| ago.as_millis() as u64),
+        last_seen_ms: node.last_seen(id).filter(|_| !is_local).map(|ago| ago.as_millis() as u64),
         networks: record
             .endpoints
             .iter()
             .enumerate()
-            .map(|(place, endpoint)| NetworkShown {
+            .map(|(network, endpoint)| NetworkShown {
                 address: endpoint.0.ip().to_string(),
-                state: if network_up(node, own, id, place) { UpDown::Up } else { UpDown::Down },
+                state: if network_up(node, is_local, id, network) { UpDown::Up } else { UpDown::Down },
             })
             .collect(),
         not_ready: readiness::not_ready(state, record),
@@ -163,24 +162,24 @@ fn node_state(standing: planner::Standing) -> NodeState {
     }
 }
 
-/// Another node's network is up if its heartbeats arrive on it. Our own is up if we serve it and
-/// somebody is heard on it, where anybody is heard at all.
-fn network_up(node: &Node, own: bool, id: NodeId, place: usize) -> bool {
-    if !own {
-        return node.is_network_up(id, place);
+/// Whether a network of a node is up. For another node, its heartbeats must arrive on that network. For this node, the
+/// socket must be bound and, unless all other nodes are down, a heartbeat must arrive on it.
+fn network_up(node: &Node, is_local: bool, id: NodeId, network: usize) -> bool {
+    if !is_local {
+        return node.is_network_up(id, network);
     }
     let served = node
         .sockets
-        .get(place)
+        .get(network)
         .is_some_and(|socket| socket.lock().unwrap_or_else(PoisonError::into_inner).is_some());
     let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     let others = node.others();
-    let anybody = others.iter().any(|other| node.is_up(other.id));
+    let any_peer_up = others.iter().any(|other| node.is_up(other.id));
     let heard_here = others.iter().any(|other| {
         other.endpoints.iter().enumerate().any(|(theirs, endpoint)| {
-            same_network(&own_ips, endpoint.0.ip()) == own_ips.get(place).copied()
+            same_network(&own_ips, endpoint.0.ip()) == own_ips.get(network).copied()
                 && node.is_network_up(other.id, theirs)
         })
     });
-    served && (heard_here || !anybody)
+    served && (heard_here || !any_peer_up)
 }

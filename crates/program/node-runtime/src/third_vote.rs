@@ -1,7 +1,9 @@
-//! The third vote of two nodes in a place that runs no code: the engine's way to it, and whether it can be relied on.
+//! Tiebreakers without a process: a file share, disk or cloud witness, or the fence devices. This module gives the
+//! engine access to the vote record, and checks periodically that the tiebreaker is reliable.
 //!
-//! * `settings`: how people set it, see it and clear it. `fence_vote`: fence devices that have it.
-//! * `health`: whether the checks in this file show that this node could vote with it.
+//! * `settings`: setting, showing and clearing the tiebreaker.
+//! * `fence_vote`: fence devices as the tiebreaker.
+//! * `health`: evaluates the results of the checks.
 
 pub mod fence_vote;
 mod health;
@@ -21,34 +23,34 @@ use store::engine::{BoxFuture, Role, Standing, VotePlaces};
 use tokio::time::Instant;
 use vote_storage::{Place, Probe, Replacement, StorageError, Version, VoteStorage};
 
-/// Between two looks at whether a check is due.
+/// The interval at which this node determines whether a check is due.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// So often one of the nodes that are up asks the place whether it is well: they take turns.
+/// The interval between checks, in milliseconds. The nodes that are up take turns.
 const CHECK_MS: u64 = 10_000;
 
-/// The same while this node waits for the place's confirmation.
+/// The check interval while this node, as the sole voter, waits for confirmation from the tiebreaker.
 const CHECK_SOON: Duration = Duration::from_secs(2);
 
-/// How long the place may take to answer a check.
+/// The timeout for one access to the tiebreaker's storage.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// So often the record gets a new number. A copy of an older one has no vote.
+/// The interval at which the record's sequence number is raised. A restored copy with an older number cannot vote.
 const RENUMBER: Duration = Duration::from_secs(3600);
 
-/// The place that has the vote, and one that `quorum set` is testing.
+/// The limit of open locations: the active tiebreaker, and one that `quorum set` is testing.
 const OPEN_PLACES_MAX: usize = 2;
 
-/// An open place, and the version of its record that this node has seen last.
+/// An open tiebreaker location, and the version of its record that this node has last seen.
 struct OpenPlace {
     storage: VoteStorage,
     version: Mutex<Option<Version>>,
 }
 
-/// The address of a place, and its credentials file.
+/// The address of a location, and its credentials file.
 type PlaceKey = (String, Option<model::AbsolutePath>);
 
-/// The way to the records of third votes.
+/// Provides access to the vote records of tiebreakers.
 #[derive(Default)]
 pub struct Places {
     open: Mutex<BTreeMap<PlaceKey, Arc<OpenPlace>>>,
@@ -73,7 +75,7 @@ impl Places {
         Ok(opened)
     }
 
-    /// Has an open place read files of this node again, on a thread that may block.
+    /// Calls `reload` on a blocking thread, to make an open location reread local files.
     async fn reload(
         &self,
         place: &VotePlace,
@@ -84,7 +86,7 @@ impl Places {
         reloaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
-    /// Tests that this node can write to the place, and measures it.
+    /// Tests that this node can write to the location, and measures the latency.
     async fn probe(&self, place: &VotePlace) -> Result<Probe, String> {
         self.open(place)?.storage.probe(Instant::now() + LIMIT).await.map_err(|error| error.to_string())
     }
@@ -129,20 +131,20 @@ impl VotePlaces for Places {
     }
 }
 
-/// The results of this node's checks of one place.
+/// The results of this node's checks of one tiebreaker.
 struct Checked {
     voter: NodeId,
     health: Health,
     /// The time of the latest check.
     at: Instant,
-    /// The turn in which it was made.
+    /// The turn of the latest check: the wall clock time divided by the check interval.
     turn: u64,
 }
 
-/// What this node knows of the third vote.
+/// The state of the tiebreaker as known to this node.
 #[derive(Default)]
 pub struct ThirdVote {
-    /// For the engine.
+    /// The engine's access to the vote record.
     pub places: Arc<Places>,
     checked: Mutex<Option<Checked>>,
 }
@@ -152,13 +154,13 @@ impl ThirdVote {
         self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Another node asks for something, so it is not off.
+    /// Records a request from another node. That node is evidently powered on, so the fence devices' vote is revoked.
     pub fn note_contact(&self) {
         self.places.fence.lock().end();
     }
 
-    /// Whether this member is a place whose record could be read at the latest check. A place that is slow or refused a
-    /// write still counts, so that a failover tries it; [`Self::problem`] tells whether that can be relied on.
+    /// Whether this member is a tiebreaker whose record was readable at the latest check. One that is slow or rejected
+    /// a write still counts, so that a failover tries it; [`Self::problem`] reports whether it is reliable.
     pub fn is_up(&self, id: NodeId) -> bool {
         let is_missing = self.places.fence.lock().is_missing();
         // A confirmed fence counts even if the last check of the devices has failed.
@@ -169,26 +171,26 @@ impl ThirdVote {
             })
     }
 
-    /// Why this node cannot rely on the place: it cannot be read, cannot be written, or is too slow.
+    /// The reason why the tiebreaker is unreliable: it cannot be read, cannot be written, or is too slow.
     pub fn problem(&self) -> Option<String> {
         self.checked().as_ref()?.health.problem()
     }
 }
 
-/// The alarm for a vote on one of several partitions of a disk, which `quorum set` of earlier releases accepted.
+/// The alarm for a disk witness on one of several partitions of a disk, which earlier releases accepted.
 pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
     let shares_disk = node.third_vote.checked().as_ref().is_some_and(|checked| checked.health.shares_disk);
     let alarm = shares_disk.then(|| api::Alarm {
         event: events::ThirdVoteUnusable::ENTRY.id,
         node: node.name().to_string(),
-        text: "the third vote is on a disk with other partitions, which therefore cannot be reserved; move it to a \
-               disk of its own: `steadfast quorum set disk:DEVICE`"
+        text: "the disk witness shares its disk with other partitions, which therefore cannot be reserved; move it to \
+               a dedicated disk with `steadfast quorum set disk:DEVICE`"
             .to_owned(),
     });
     alarm.into_iter().collect()
 }
 
-/// Updates the health of the place `voter`, and raises an event if that makes it unreliable.
+/// Updates the health of the tiebreaker `voter`, and logs an event if that makes it unreliable.
 fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl FnOnce(&mut Health)) {
     let new_problem = {
         let mut checked = node.third_vote.checked();
@@ -202,9 +204,9 @@ fn update_health(node: &Node, (voter, place): (NodeId, &VotePlace), update: impl
     }
 }
 
-/// Checks the place in this node's turn, for ever.
+/// Checks the tiebreaker whenever a check is due. Never returns.
 pub async fn check(node: Arc<Node>) {
-    let mut numbered = Instant::now();
+    let mut renumbered_at = Instant::now();
     loop {
         clock::beat(LOOK).await;
         let Some(engine) = node.engine() else { continue };
@@ -220,22 +222,22 @@ pub async fn check(node: Arc<Node>) {
         check_once(&node, &engine, (voter, place), turn).await;
         let has_failed =
             node.third_vote.checked().as_ref().is_some_and(|last| last.health.renumber_error.is_some());
-        let is_outdated = numbered.elapsed() > RENUMBER && engine.standing().role == Role::Leader;
+        let is_outdated = renumbered_at.elapsed() > RENUMBER && engine.standing().role == Role::Leader;
         if (has_failed || is_outdated) && !is_fence(place) && node.third_vote.is_up(voter) {
-            numbered = Instant::now();
+            renumbered_at = Instant::now();
             renumber(&node, &engine, (voter, place)).await;
         }
     }
 }
 
-/// Whether it is time to ask: at once where nothing is known yet, then in this node's turn.
+/// Whether a check is due: immediately if there is no result yet, then in this node's turn or at an early interval.
 fn is_due(node: &Node, state: &ClusterState, voter: NodeId, turn: u64) -> bool {
-    // Whether a node is up depends on the last check, so that is not locked yet.
-    let there: Vec<&NodeId> = state.nodes.keys().filter(|id| node.is_up(**id)).collect();
+    // `is_up` locks the check results, so it must be called before they are locked here.
+    let up_nodes: Vec<&NodeId> = state.nodes.keys().filter(|id| node.is_up(**id)).collect();
     let checked = node.third_vote.checked();
     let Some(last) = checked.as_ref().filter(|last| last.voter == voter) else { return true };
-    let place = there.iter().position(|id| Some(**id) == node.id()).unwrap_or(0);
-    let is_own_turn = turn % (there.len().max(1) as u64) == place as u64;
+    let position = up_nodes.iter().position(|id| Some(**id) == node.id()).unwrap_or(0);
+    let is_own_turn = turn % (up_nodes.len().max(1) as u64) == position as u64;
     let awaits = node.confirmation.is_awaited.load(Ordering::Relaxed);
     let early = if awaits { Some(CHECK_SOON) } else { last.health.early_check_interval() };
     (is_own_turn && last.turn != turn) || early.is_some_and(|interval| last.at.elapsed() > interval)
@@ -257,13 +259,13 @@ async fn check_once(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &V
     if let Some(problem) = new_problem {
         node.log.raise(events::ThirdVoteUnusable { place: place.at.clone(), problem });
     }
-    // Fence devices have no record to write, and know nothing of what other nodes have done.
+    // Fence devices have no record to write, and cannot show whether another node has forced quorum.
     if is_fence(place) {
         return;
     }
     let places = &node.third_vote.places;
     if is_readable {
-        // Whoever forces a quorum replaces the record first.
+        // Forcing quorum replaces the record first, so a valid record confirms that this node was not replaced.
         node.confirmation.is_given.store(true, Ordering::Relaxed);
         let probe = places.probe(place).await.map_err(|error| without_place(place, &error));
         let (has_succeeded, timers) = (probe.is_ok(), node.timers());
@@ -273,11 +275,11 @@ async fn check_once(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &V
         }
     }
     if let Err(error) = places.reload(place, VoteStorage::reconnect).await {
-        tracing::info!(%error, "the connection to the third vote was not renewed");
+        tracing::info!(%error, "could not reconnect to the tiebreaker");
     }
 }
 
-/// Why the record cannot be read now, or the fence devices cannot be used.
+/// The reason why the record cannot be read now, or why the fence devices cannot be used.
 async fn problem_of(node: &Node, engine: &TheEngine, place: &VotePlace) -> Option<String> {
     if is_fence(place) {
         return fence_vote::problem(node, &engine.state());
@@ -288,16 +290,16 @@ async fn problem_of(node: &Node, engine: &TheEngine, place: &VotePlace) -> Optio
     Some(without_place(place, &reloaded.err().unwrap_or(unreadable)))
 }
 
-/// A reason that does not begin with the place, which is named beside it.
-fn without_place(place: &VotePlace, why: &str) -> String {
-    let rest = why.strip_prefix(place.at.as_str());
+/// Removes the location from the start of an error message, for callers that print the location themselves.
+fn without_place(place: &VotePlace, message: &str) -> String {
+    let rest = message.strip_prefix(place.at.as_str());
     rest.map_or_else(
-        || why.to_owned(),
+        || message.to_owned(),
         |rest| rest.strip_prefix(": ").map_or_else(|| format!("it{rest}"), str::to_owned),
     )
 }
 
-/// Raises the number of the record, then the one that the database knows. Returns whether both were raised.
+/// Raises the sequence number in the record, and then in the database. Returns whether both were raised.
 async fn renumber(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &VotePlace)) -> bool {
     let number = engine.raise_vote_number(place, LIMIT).await;
     let error = number.as_ref().err().map(|error| without_place(place, error));
@@ -311,13 +313,13 @@ async fn renumber(node: &Node, engine: &TheEngine, (voter, place): (NodeId, &Vot
         Err(problem) => Err(problem),
     };
     if let Err(problem) = &raised {
-        tracing::info!(%problem, "the third vote's record has no new number yet; it is tried again");
+        tracing::info!(%problem, "could not raise the sequence number of the tiebreaker's record; retrying");
     }
     raised.is_ok()
 }
 
-/// Before the voters are changed to `chosen`: a place that gets its vote back has a new number first, so that no copy from
-/// before can vote. Returns whether the voters may be changed.
+/// Prepares a change of the voters to `chosen`. A tiebreaker that regains its vote is renumbered first, so that an
+/// older copy of its record cannot vote. Returns whether the change may proceed.
 pub(crate) async fn prepare(
     node: &Node,
     engine: &TheEngine,
@@ -326,12 +328,12 @@ pub(crate) async fn prepare(
     chosen: &BTreeSet<NodeId>,
 ) -> bool {
     let Some((voter, place)) = state.vote_place() else { return true };
-    let gets_it_back = chosen.contains(&voter) && !standing.voters.contains(&voter) && !is_fence(place);
-    !gets_it_back || renumber(node, engine, (voter, place)).await
+    let regains_vote = chosen.contains(&voter) && !standing.voters.contains(&voter) && !is_fence(place);
+    !regains_vote || renumber(node, engine, (voter, place)).await
 }
 
-/// Whether a node answers its leader well enough to be counted on. Without a program that votes beside the leader, each
-/// lease costs an access while the other is away, so it is left out sooner.
+/// Whether a node responds to the leader promptly enough to remain a voter. With a storage tiebreaker, each lease
+/// renewal costs a storage access while the other node is absent, so an unresponsive node is removed sooner.
 pub(crate) fn is_answering(node: &Node, standing: &Standing, state: &ClusterState, id: NodeId) -> bool {
     let costs_an_access = state.vote_place().is_some_and(|(_, place)| !is_fence(place));
     let is_counted_on = !costs_an_access || id == standing.node || !state.nodes.contains_key(&id);
@@ -350,12 +352,12 @@ mod tests {
     fn a_problem_names_its_place_once() {
         let place =
             VotePlace { at: "dir:/votes".to_owned(), credentials: None, record: String::new(), number: 1 };
-        for (why, expect) in [
+        for (message, expect) in [
             ("dir:/votes did not answer in time", "it did not answer in time"),
             ("dir:/votes: permission denied", "permission denied"),
             ("its record is gone", "its record is gone"),
         ] {
-            assert_eq!(without_place(&place, why), expect);
+            assert_eq!(without_place(&place, message), expect);
         }
     }
 }

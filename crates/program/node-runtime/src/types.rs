@@ -1,4 +1,4 @@
-//! The descriptions of resource types, from whichever node has them.
+//! Fetches the descriptions of resource types from any node that has them.
 
 use crate::node::Node;
 use api::{ParameterShown, TypeShown};
@@ -11,59 +11,58 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So many types are described at a time. Each may be an agent that is run for it.
+/// The maximum number of concurrent description requests. Each may run an agent.
 pub const AT_ONCE: usize = 4;
 
-/// How long another node may take to list its types: as long as its monitor may, and some more.
+/// The timeout for another node's list of types: the timeout of its monitor, plus a margin.
 pub const LIST_MAX: Duration = Duration::from_secs(5);
 
-/// How long another node may take to describe a type: an agent is run for it.
+/// The timeout for another node's description of a type, which may run an agent.
 const DESCRIBE_MAX: Duration = Duration::from_secs(10);
 
-/// The same for a type of a library, which may have to be loaded for it first.
+/// The timeout for the description of a plug-in type, whose library may have to be loaded first.
 const IN_MAX: Duration = Duration::from_secs(20);
 
 /// The description of a type: from this node if it has the type, else from the first of the others that does.
 pub async fn description(
     node: &Arc<Node>,
     kind: &TypeName,
-    worth_asking: impl Fn(&str) -> bool,
+    should_query: impl Fn(&str) -> bool,
 ) -> Option<TypeDescription> {
-    if worth_asking(node.name().as_str())
-        && let Ok(said) = node.monitors.describe(kind).await
+    if should_query(node.name().as_str())
+        && let Ok(described) = node.monitors.describe(kind).await
     {
-        return Some(said);
+        return Some(described);
     }
     for other in node.others() {
-        if node.is_up(other.id) && worth_asking(other.name.as_str()) {
-            let answer = node.call_json::<TypeDescription>(other.id, paths::TYPE, kind, DESCRIBE_MAX).await;
-            if let Ok(said) = answer {
-                return Some(said);
+        if node.is_up(other.id) && should_query(other.name.as_str()) {
+            let response = node.call_json::<TypeDescription>(other.id, paths::TYPE, kind, DESCRIBE_MAX).await;
+            if let Ok(described) = response {
+                return Some(described);
             }
         }
     }
     None
 }
 
-/// What these types say of themselves, wherever they are, each in its library if it is a plug-in's; or
-/// why no node can tell.
+/// The description of each type from any node, or the reason why no node has it. Plug-in types come with their library.
 pub async fn descriptions(
     node: &Arc<Node>,
     kinds: impl IntoIterator<Item = (&TypeName, Option<&AbsolutePath>)>,
 ) -> TypeDescriptions {
-    let asked = kinds.into_iter().map(|(kind, library)| (kind.clone(), library.cloned()));
-    let asked = asked.map(|(kind, library)| async move {
-        let said = match library {
+    let requests = kinds.into_iter().map(|(kind, library)| (kind.clone(), library.cloned()));
+    let requests = requests.map(|(kind, library)| async move {
+        let described = match library {
             Some(library) => description_in(node, &kind, &library).await,
-            None => description(node, &kind, |_| true).await.ok_or_else(|| "no node has it".to_owned()),
+            None => description(node, &kind, |_| true).await.ok_or_else(|| "not found on any node".to_owned()),
         };
-        (kind, said)
+        (kind, described)
     });
-    let asked: Vec<_> = asked.collect();
-    futures::stream::iter(asked).buffer_unordered(AT_ONCE).collect().await
+    let requests: Vec<_> = requests.collect();
+    futures::stream::iter(requests).buffer_unordered(AT_ONCE).collect().await
 }
 
-/// The description of a type in a library, from the first node that can load it; or why none can.
+/// The description of a plug-in type from the first node that can load the library, or the error of each node.
 async fn description_in(
     node: &Arc<Node>,
     kind: &TypeName,
@@ -71,19 +70,19 @@ async fn description_in(
 ) -> Result<TypeDescription, String> {
     let mut reasons = Vec::new();
     match node.monitors.describe_in(kind, library).await {
-        Ok(said) => return Ok(said),
-        Err(why) => reasons.push(format!("{}: {why}", node.name())),
+        Ok(described) => return Ok(described),
+        Err(error) => reasons.push(format!("{}: {error}", node.name())),
     }
-    let asked = LibraryType { kind: kind.clone(), library: library.clone() };
+    let request = LibraryType { kind: kind.clone(), library: library.clone() };
     for other in node.others() {
         if !node.is_up(other.id) {
-            reasons.push(format!("{}: it is down", other.name));
+            reasons.push(format!("{}: the node is down", other.name));
             continue;
         }
-        let answer = node.call_json::<TypeDescription>(other.id, paths::LIBRARY_TYPE, &asked, IN_MAX).await;
-        match answer {
-            Ok(said) => return Ok(said),
-            Err(why) => reasons.push(format!("{}: {why}", other.name)),
+        let response = node.call_json::<TypeDescription>(other.id, paths::LIBRARY_TYPE, &request, IN_MAX).await;
+        match response {
+            Ok(described) => return Ok(described),
+            Err(error) => reasons.push(format!("{}: {error}", other.name)),
         }
     }
     Err(reasons.join("; "))
@@ -99,22 +98,22 @@ pub struct LibraryType {
     pub library: AbsolutePath,
 }
 
-/// A type, with what it says of itself.
-pub fn with_description(shown: TypeShown, said: TypeDescription) -> TypeShown {
+/// Adds a type's description to its API representation.
+pub fn with_description(base: TypeShown, described: TypeDescription) -> TypeShown {
     let text = |text: String| Some(text).filter(|text| !text.is_empty());
     TypeShown {
-        parameters: Some(said.parameters.into_iter().map(parameter).collect()),
-        summary: text(said.summary),
-        description: text(said.description),
-        version: text(said.version),
-        verbs: said.verbs.into_iter().map(|(verb, deadline_ms)| (verb.to_string(), deadline_ms)).collect(),
-        promotable: said.promotable,
-        ..shown
+        parameters: Some(described.parameters.into_iter().map(parameter).collect()),
+        summary: text(described.summary),
+        description: text(described.description),
+        version: text(described.version),
+        verbs: described.verbs.into_iter().map(|(verb, deadline_ms)| (verb.to_string(), deadline_ms)).collect(),
+        promotable: described.promotable,
+        ..base
     }
 }
 
-fn parameter(said: Parameter) -> ParameterShown {
-    let Parameter { name, kind, required, default, unique, reloadable: _, summary, replaced_by } = said;
+fn parameter(described: Parameter) -> ParameterShown {
+    let Parameter { name, kind, required, default, unique, reloadable: _, summary, replaced_by } = described;
     let kind = match kind {
         Kind::Text => "text".to_owned(),
         Kind::Number => "number".to_owned(),

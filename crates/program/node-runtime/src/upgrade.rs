@@ -1,4 +1,4 @@
-//! Finishing an upgrade: the version in force is raised once every member speaks a newer one.
+//! Finalizes an upgrade by raising the active protocol version once every member supports a newer one.
 
 use crate::node::Node;
 use crate::reconcile::own_record;
@@ -8,41 +8,41 @@ use model::stored::{Actor, ClusterState, NodeRecord, PROTOCOL, ProtocolRange};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A witness greets each node every 5 s, and the leader then records its version.
+/// A witness sends a hello to each node every 5 s, and the leader then records its version.
 const WITNESS_RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Raises the version in force to the newest that every member speaks. Changes nothing where that is in force.
+/// Raises the active protocol version to the newest that every member supports. Does nothing if it is the latest.
 ///
 /// # Errors
-/// [`Problem`]: members that speak nothing newer, by name; or the change could not be written.
+/// Fails with the names of the members that support no newer version, or if the write fails.
 pub async fn upgrade(node: &Node, actor: Actor) -> Result<Upgraded, Problem> {
     let (id, state) = (node.member_id()?, node.state());
     let before = state.version();
     let done = |revision, version, text| Upgraded { revision, before, version, text };
     if before >= PROTOCOL.max {
-        let text = format!("the cluster speaks protocol {before} already: there is nothing to upgrade");
+        let text = format!("the cluster already uses protocol {before}; there is nothing to upgrade");
         return Ok(done(state.revision.0, before, text));
     }
     wait_for_witness_record(node, before).await;
     let version = newest_common_protocol(&node.state())?;
-    // This node begins; the others follow in their own records.
+    // This node updates its record first; the other nodes then update their own.
     let spoken = ProtocolRange { min: version, ..PROTOCOL };
     let written = node.write(actor, own_record(node, id, spoken)).await?;
     node.catch_up(written.revision).await;
-    let text = format!("the cluster speaks protocol {version} from now on");
+    let text = format!("the cluster now uses protocol {version}");
     Ok(done(written.revision.0, version, text))
 }
 
 /// Waits for the record of a witness that is up and may have been upgraded since the leader last heard from it.
-async fn wait_for_witness_record(node: &Node, in_force: u32) {
+async fn wait_for_witness_record(node: &Node, active: u32) {
     let is_pending = |(id, record): (&NodeId, &NodeRecord)| {
         let greeted_as_old = || {
             let hello = node.witness_hello.borrow();
-            hello.as_ref().is_some_and(|hello| hello.node == *id && hello.protocol.max <= in_force)
+            hello.as_ref().is_some_and(|hello| hello.node == *id && hello.protocol.max <= active)
         };
-        record.place.is_none() && record.protocol.max <= in_force && node.is_up(*id) && !greeted_as_old()
+        record.place.is_none() && record.protocol.max <= active && node.is_up(*id) && !greeted_as_old()
     };
     let deadline = Instant::now() + WITNESS_RECORD_TIMEOUT;
     while node.state().witnesses.iter().any(is_pending) && Instant::now() < deadline {
@@ -50,10 +50,10 @@ async fn wait_for_witness_record(node: &Node, in_force: u32) {
     }
 }
 
-/// The newest protocol that this software, every node and the witness speak, if it is newer than the one in force.
+/// The newest protocol that this software, every node and the witness support, if it is newer than the active one.
 ///
-/// The witness counts because the nodes refuse it once it is outdated, and two nodes would lose their third vote. A vote
-/// place runs no software.
+/// The witness counts because the nodes reject it once it is outdated, and two nodes would lose their tiebreaker. Other
+/// tiebreakers run no software.
 fn newest_common_protocol(state: &ClusterState) -> Result<u32, Problem> {
     let before = state.version();
     let programs = || state.members().filter(|(_, member)| member.place.is_none());
@@ -64,7 +64,7 @@ fn newest_common_protocol(state: &ClusterState) -> Result<u32, Problem> {
     };
     let names: Vec<&str> = behind.iter().map(|(_, member)| member.name.as_str()).collect();
     let text = format!(
-        "the cluster stays at protocol {before}: {} must be upgraded first, and restarted",
+        "the cluster stays at protocol {before}: {} must be upgraded first and restarted",
         names.join(", ")
     );
     let unit = if state.witnesses.contains_key(first_id) { "steadfast-witness" } else { "steadfast" };

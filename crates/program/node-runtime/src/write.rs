@@ -1,4 +1,4 @@
-//! Writes: from any node to the leader, done once, refused at once where there is no majority.
+//! Database writes from any node. They are forwarded to the leader, applied at most once, and fail fast without quorum.
 
 use crate::expected_revision;
 use crate::node::obstacle::Obstacle;
@@ -15,30 +15,30 @@ use std::time::Duration;
 use store::engine::ProposeError;
 use tokio::time::Instant;
 
-/// For how long a write is tried. Only a majority that comes and goes uses it up: without one, a
-/// write fails at once.
+/// The total time for which a write is retried. It is used up only if quorum is intermittent; without a reachable
+/// majority, a write fails immediately.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long one attempt may take. A commit takes milliseconds; a disk that takes seconds still counts.
+/// The timeout of one attempt. A commit normally takes milliseconds, but a slow disk may take seconds.
 const ATTEMPT: Duration = Duration::from_secs(5);
 
-/// Between two attempts while an election runs.
+/// The delay between attempts, for example during an election.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The result of an accepted write.
 #[derive(Debug, Clone, Copy)]
 pub struct Written {
-    /// The revision.
+    /// The revision of the database after the write.
     pub revision: Revision,
-    /// The node, where it made one.
+    /// The ID of the new node, if the command added one.
     pub node: Option<NodeId>,
 }
 
 impl Node {
-    /// Makes a change, wherever the leader is.
+    /// Writes a command to the cluster database through the leader.
     ///
     /// # Errors
-    /// [`Problem`]: refused by the state, or no majority, or not known.
+    /// Fails if the command is rejected, there is no quorum, or the outcome is unknown.
     pub async fn write(&self, actor: Actor, command: Command) -> Result<Written, Problem> {
         let command = expected_revision::conditional(&self.state(), command);
         let proposal = Proposal { request: RequestId(clock::random()), at: clock::wall(), actor, command };
@@ -47,32 +47,32 @@ impl Node {
                 expected_revision::advance(revision);
                 Ok(Written { revision, node })
             }
-            Outcome::Refused(why) => Err(rejected(&why)),
-            Outcome::Nothing => Err(internal("a write", &"it had no outcome")),
+            Outcome::Refused(rejection) => Err(rejected(&rejection)),
+            Outcome::Nothing => Err(internal("the write failed", &"the database returned no outcome")),
         }
     }
 
-    /// Waits until this node has the database as of then, which a follower gets a moment after the leader. Not for
-    /// long: one that is cut off does not get it at all.
+    /// Waits until this node has applied `revision`, which a follower does shortly after the leader. The wait has a
+    /// timeout, because a partitioned node never receives the revision.
     pub async fn catch_up(&self, revision: Revision) {
         let Some(engine) = self.engine() else { return };
         let mut changes = engine.changes();
         let arrived = async { while engine.state().revision < revision && changes.next().await.is_some() {} };
-        // A caller with an older state is refused by its next request.
+        // After a timeout, the caller's next request is rejected if it is based on outdated state.
         let _ = tokio::time::timeout(ATTEMPT, arrived).await;
     }
 
-    /// Proposes until there is an outcome. The request's id makes that safe.
+    /// Retries a proposal until it has an outcome. The request ID makes retries idempotent.
     ///
     /// # Errors
-    /// [`Problem`]; what the state refuses is an outcome.
+    /// Fails if no outcome is obtained. A rejection by the state machine is an outcome, not an error.
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, Problem> {
         if !self.state().speaks(proposal.command.since_version()) {
             let text =
                 format!("the cluster cannot {} until all its nodes are upgraded", proposal.command.verb());
             return Err(Problem::new(ProblemKind::Conflict, text).next("steadfast cluster upgrade"));
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         // Set once an attempt may have been written somewhere.
         let mut undecided = false;
         loop {
@@ -93,8 +93,8 @@ impl Node {
                     }
                 }
                 Some(leader) => {
-                    let answer = self.call_json::<Outcome>(leader, paths::PROPOSE, &proposal, ATTEMPT).await;
-                    match answer {
+                    let response = self.call_json::<Outcome>(leader, paths::PROPOSE, &proposal, ATTEMPT).await;
+                    match response {
                         Ok(outcome) => return Ok(outcome),
                         Err(CallError::NoAnswer(_)) => undecided = true,
                         Err(CallError::Refused(problem)) if problem.kind == ProblemKind::Unknown => {
@@ -108,7 +108,7 @@ impl Node {
                 }
                 None => {}
             }
-            let waited = begun.elapsed();
+            let waited = started.elapsed();
             let limit = if undecided { PATIENCE } else { PATIENCE.min(self.timers().leader_wait * 2) };
             if waited >= limit {
                 return Err(self.gave_up(waited, undecided));
@@ -117,9 +117,9 @@ impl Node {
         }
     }
 
-    /// Proposes at this node, which leads as far as it knows. An eviction first takes the node out
-    /// of the engine's members: were it the other way round, the evicted node would refuse its part
-    /// in the very majority that removes it.
+    /// Proposes on this node, which believes that it is the leader. An eviction first removes the node from the Raft
+    /// membership. In the opposite order, the evicted node would stop participating in the majority that must remove
+    /// it.
     pub async fn propose_here(
         &self,
         engine: &TheEngine,
@@ -140,16 +140,16 @@ impl Node {
         let _one_at_a_time = self.changing_members.lock().await;
         if let Some(id) = target.filter(|_| others) {
             if Some(id) == self.id() {
-                self.hand_over_while_locked(&format!("{node} is evicted")).await;
+                self.hand_over_while_locked(&format!("{node} is being evicted")).await;
                 return Err(ProposeError::NotLeader { leader: None });
             }
             match engine.remove(id, ATTEMPT).await {
                 Ok(()) => {}
                 Err(store::engine::ChangeError::Propose(error)) => return Err(error),
-                // Another change is under way, or a new leader has not begun yet: nothing was
-                // written, and the next attempt finds the leader again.
+                // Another membership change is in progress, or a new leader is not ready yet. Nothing was written, and
+                // the next attempt looks up the leader again.
                 Err(error) => {
-                    tracing::info!(%error, %node, "the node cannot be removed just now");
+                    tracing::info!(%error, %node, "cannot remove the node yet; retrying");
                     return Err(ProposeError::NotLeader { leader: None });
                 }
             }
@@ -157,10 +157,10 @@ impl Node {
         engine.propose(proposal, ATTEMPT).await
     }
 
-    /// The number of this node in its cluster.
+    /// This node's ID in its cluster.
     ///
     /// # Errors
-    /// [`Problem`]: it belongs to none, or takes no part in it.
+    /// Fails if this node is not a member, or its engine is not running.
     pub(crate) fn member_id(&self) -> Result<NodeId, Problem> {
         self.engine_or_why()?;
         self.id().ok_or_else(|| Problem::new(ProblemKind::NoCluster, crate::status::why_not(self).0))
@@ -179,19 +179,19 @@ impl Node {
         })
     }
 
-    /// The problem of a write that met no majority.
+    /// The problem for a write that failed for lack of quorum. `undecided`: an earlier attempt may have been committed.
     #[must_use]
     pub fn no_quorum(&self, quorum: &Quorum, undecided: bool) -> Problem {
         let missing: Vec<String> = quorum.missing.iter().map(|id| self.book.name(*id)).collect();
         let mut text = format!(
-            "no quorum: {} of {} voters are there, {} are needed",
+            "no quorum: {} of {} voters are up, {} are needed",
             quorum.present, quorum.votes, quorum.needed,
         );
         if !missing.is_empty() {
             text.push_str(&format!("; missing: {}", missing.join(", ")));
         }
         if undecided {
-            text.push_str("; the change may or may not have been made before");
+            text.push_str("; the change may or may not have been applied");
         }
         let kind = if undecided { ProblemKind::Unknown } else { ProblemKind::NoQuorum };
         let mut problem = Problem::new(kind, text).next("steadfast status");
@@ -200,17 +200,17 @@ impl Node {
     }
 
     fn gave_up(&self, waited: Duration, undecided: bool) -> Problem {
-        let ms = waited.as_millis();
+        let waited = model::HumanDuration(waited);
         if undecided {
             let text =
-                format!("no answer from the leader for {ms} ms; the change may or may not have been made");
+                format!("no response from the leader for {waited}; the change may or may not have been applied");
             return Problem::new(ProblemKind::Unknown, text).next("steadfast status");
         }
         let stopped = matches!(*self.obstacle.borrow(), Obstacle::Stopped { .. });
         let text = if stopped {
             "this node's cluster database has stopped".to_owned()
         } else {
-            format!("a majority is there, but no leader was found for {ms} ms")
+            format!("a majority of voters is up, but no leader was found within {waited}")
         };
         Problem::new(ProblemKind::Unavailable, text).next("steadfast status")
     }

@@ -1,8 +1,8 @@
-//! Admitting a node, seen from the member that is asked.
+//! The member's side of a join: validating the request and admitting the node.
 //!
-//! Any member can be asked: each holds the authority's key, and the decision itself is a command
-//! of the cluster database. The token is looked at first, so that somebody without one learns
-//! nothing and cannot make this node call addresses of his choice.
+//! Any member can serve the request: each has the key of the cluster CA, and the admission itself is a command of the
+//! cluster database. The token is checked first, so that a client without a valid token learns nothing and cannot make
+//! this node connect to arbitrary addresses.
 
 use crate::node::Node;
 use crate::problems::internal;
@@ -25,26 +25,26 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// How long one of the node's addresses may take to answer.
+/// The timeout for connecting back to one address of the joining node.
 const REACH: Duration = Duration::from_secs(2);
 
-/// A token that was made a moment ago on another member may not be known here yet.
+/// How long to wait for an unknown token, which may just have been created on another member.
 const LAG: Duration = Duration::from_secs(1);
 
-/// At most so many addresses are tried; a node's own file permits no more.
+/// The maximum number of addresses in a request; the node configuration has the same limit.
 const MOST_ENDPOINTS: usize = 8;
 
-/// Admits a node, or says why not.
+/// Admits a node or a witness to the cluster.
 ///
 /// # Errors
-/// [`Problem`]; each refusal is an event here too.
+/// Fails if the request is rejected. Invalid tokens, requests and addresses are also logged as events.
 pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> Result<JoinAnswer, Problem> {
     let hash = secret_hash(&URL_SAFE_NO_PAD.decode(request.secret.expose_secret()).unwrap_or_default());
     known_token(node, from, &request, &hash).await?;
     let csr = Request::parse(&request.certificate_request)
         .map_err(|error| malformed(node, from, &error.to_string()))?;
     if request.endpoints.is_empty() || request.endpoints.len() > MOST_ENDPOINTS {
-        return Err(malformed(node, from, "it names no addresses, or too many"));
+        return Err(malformed(node, from, "the address list is empty or too long"));
     }
     let warnings = reach(node, from, &request, &csr).await?;
     let state = node.state();
@@ -52,14 +52,14 @@ pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> 
         return Err(Problem::new(ProblemKind::NoCluster, crate::status::why_not(node).0));
     };
     if request.witness && !state.speaks(2) {
-        let text = "the cluster can have a witness once all its nodes are upgraded";
+        let text = "a witness cannot join until all nodes of the cluster are upgraded";
         return Err(Problem::new(ProblemKind::Conflict, text).next("on a member: steadfast cluster upgrade"));
     }
     let ca = Pair { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
-    let defect = |error: tls::TlsError| internal("a certificate cannot be made", &error);
+    let tls_error = |error: tls::TlsError| internal("cannot issue a certificate", &error);
     let certificate = authority::issue_node(&ca, &request.node, &csr, request.witness.then_some(cluster.id))
-        .map_err(defect)?;
-    let fingerprint = tls::fingerprint(&tls::certificate(&certificate).map_err(defect)?);
+        .map_err(tls_error)?;
+    let fingerprint = tls::fingerprint(&tls::certificate(&certificate).map_err(tls_error)?);
     let command = admission(&request, hash, fingerprint);
     let proposal = Proposal {
         request: RequestId(clock::random()),
@@ -78,8 +78,8 @@ pub async fn admit(node: &Arc<Node>, from: SocketAddr, request: JoinRequest) -> 
             members: members_of(&state),
             warnings,
         }),
-        Outcome::Refused(why) => Err(refused(node, from, &request, &why)),
-        other => Err(internal("the admission has no outcome", &other)),
+        Outcome::Refused(rejection) => Err(refused(node, from, &request, &rejection)),
+        other => Err(internal("the admission had an unexpected outcome", &other)),
     }
 }
 
@@ -99,26 +99,26 @@ fn admission(request: &JoinRequest, secret_hash: String, certificate: String) ->
     }
 }
 
-/// Looks at the token before anything else is done for a stranger.
+/// Validates the token. Must run before any other work is done for the unauthenticated client.
 async fn known_token(
     node: &Node,
     from: SocketAddr,
     request: &JoinRequest,
     hash: &str,
 ) -> Result<(), Problem> {
-    let until = tokio::time::Instant::now() + LAG;
+    let deadline = tokio::time::Instant::now() + LAG;
     loop {
         match check_token(&node.state(), request, hash, clock::wall()) {
             Ok(()) => return Ok(()),
-            Err(Rejection::UnknownToken) if tokio::time::Instant::now() < until => {
+            Err(Rejection::UnknownToken) if tokio::time::Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
-            Err(why) => return Err(refused(node, from, request, &why)),
+            Err(rejection) => return Err(refused(node, from, request, &rejection)),
         }
     }
 }
 
-/// The same rules as the database's, so that it refuses what this lets through by a lag.
+/// Applies the database's token rules to the local state. The database rejects what passes here because of lag.
 fn check_token(
     state: &ClusterState,
     request: &JoinRequest,
@@ -136,8 +136,8 @@ fn check_token(
     }
 }
 
-/// Calls the node back at each of its addresses; it must show the key of its request. At least one
-/// must answer; those that do not are returned as warnings.
+/// Connects back to each address of the joining node, which must prove that it has the key of its certificate request.
+/// At least one address must respond; the others are returned as warnings.
 async fn reach(
     node: &Node,
     from: SocketAddr,
@@ -145,8 +145,8 @@ async fn reach(
     csr: &Request,
 ) -> Result<Vec<String>, Problem> {
     let own: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
-    let tries = request.endpoints.iter().map(|endpoint| call_back(&own, *endpoint, csr.public_key()));
-    let results = futures::future::join_all(tries).await;
+    let attempts = request.endpoints.iter().map(|endpoint| call_back(&own, *endpoint, csr.public_key()));
+    let results = futures::future::join_all(attempts).await;
     let failures: Vec<String> = results.iter().filter_map(|result| result.as_ref().err().cloned()).collect();
     if failures.len() < request.endpoints.len() {
         let warn = |failure: &String| format!("the cluster cannot reach this node at {failure}");
@@ -156,7 +156,7 @@ async fn reach(
     raise(node, from, events::JoinUnreachable { node: request.node.clone(), tried: tried.clone() });
     let text = format!("the cluster cannot reach {} at {tried}", request.node);
     Err(Problem::new(ProblemKind::Conflict, text)
-        .next("check `listen` and `networks` in this node's steadfast.toml, and the firewall for that port (TCP and UDP)"))
+        .next("check `listen` and `networks` in this node's steadfast.toml, and open the port for TCP and UDP"))
 }
 
 async fn call_back(own: &[IpAddr], endpoint: Endpoint, public_key: Vec<u8>) -> Result<(), String> {
@@ -170,12 +170,12 @@ async fn call_back(own: &[IpAddr], endpoint: Endpoint, public_key: Vec<u8>) -> R
 
 fn malformed(node: &Node, from: SocketAddr, problem: &str) -> Problem {
     raise(node, from, events::JoinMalformed { from: from.to_string(), problem: problem.to_owned() });
-    Problem::new(ProblemKind::BadRequest, format!("the join request is not acceptable: {problem}"))
+    Problem::new(ProblemKind::BadRequest, format!("invalid join request: {problem}"))
 }
 
-fn refused(node: &Node, from: SocketAddr, request: &JoinRequest, why: &Rejection) -> Problem {
+fn refused(node: &Node, from: SocketAddr, request: &JoinRequest, rejection: &Rejection) -> Problem {
     let (name, token) = (request.node.clone(), request.token);
-    let event: Option<Draft> = match why.clone() {
+    let event: Option<Draft> = match rejection.clone() {
         Rejection::UnknownToken => Some(events::JoinTokenUnknown { node: name, token }.into()),
         Rejection::WrongSecret => Some(events::JoinTokenAltered { node: name, token }.into()),
         Rejection::TokenUsed { by, at } => Some(events::JoinTokenUsed { node: name, token, by, at }.into()),
@@ -201,17 +201,17 @@ fn refused(node: &Node, from: SocketAddr, request: &JoinRequest, why: &Rejection
     if let Some(event) = event {
         raise(node, from, event);
     }
-    crate::problems::rejected(why)
+    crate::problems::rejected(rejection)
 }
 
-/// Strangers cause these, so a flood of them is told once a minute per source and kind of event.
+/// Logs an event at most once a minute per source and event ID, because unauthenticated clients can cause a flood.
 fn raise(node: &Node, from: SocketAddr, event: impl Into<Draft>) {
     static TOLD: LazyLock<std::sync::Mutex<std::collections::BTreeMap<u32, PerSource>>> =
         LazyLock::new(std::sync::Mutex::default);
     let event = event.into();
-    let mut told = TOLD.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    if told.entry(event.entry.id).or_default().count(from.ip()).is_some() {
-        drop(told);
+    let mut limiters = TOLD.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    if limiters.entry(event.entry.id).or_default().count(from.ip()).is_some() {
+        drop(limiters);
         node.log.raise(event);
     }
 }

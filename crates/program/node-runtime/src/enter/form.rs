@@ -14,17 +14,17 @@ use node_data::clock;
 use peer_network::tls::{self, authority};
 use std::sync::Arc;
 
-/// Forms a cluster.
+/// Forms a new cluster with this node as its only member, and creates a first join token.
 ///
 /// # Errors
-/// [`Problem`].
+/// Fails if this node is already a member, if its identity cannot be created, or if forming times out.
 pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<InitAnswer, Problem> {
     let _one_at_a_time = node.entering.lock().await;
     may_enter(node)?;
     let identity = identity(node, actor.clone(), &name).map_err(|error| {
         let problem = error.to_string();
         node.log.raise(events::FormFailed { cluster: name.clone(), problem });
-        internal("the cluster's certificates cannot be made", &error)
+        internal("cannot create the cluster's certificates", &error)
     })?;
     enter(node, identity).await.inspect_err(|problem| {
         node.log.raise(events::FormFailed { cluster: name.clone(), problem: problem.message.clone() });
@@ -36,13 +36,13 @@ pub async fn form(node: &Arc<Node>, actor: Actor, name: ClusterName) -> Result<I
             Problem::new(ProblemKind::Unavailable, format!("the cluster is not formed yet: {text}"));
         return Err(problem.next("steadfast status"));
     }
-    let made = tokens::create(node, actor, tokens::Wanted::default()).await?;
+    let created = tokens::create(node, actor, tokens::Wanted::default()).await?;
     Ok(InitAnswer {
         cluster: name.to_string(),
         node: node.name().to_string(),
-        address: made.address,
-        token: made.token,
-        token_expires: made.expires,
+        address: created.address,
+        token: created.token,
+        token_expires: created.expires,
     })
 }
 
@@ -68,12 +68,12 @@ fn identity(node: &Node, actor: Actor, name: &ClusterName) -> Result<Identity, t
             name: node.name().clone(),
             endpoints: node.config.endpoints.clone(),
             certificate: fingerprint.clone(),
-            // Nobody older is there whom that could keep out.
+            // A new cluster has no older member that the newest protocol would exclude.
             protocol: PROTOCOL.newest(),
             software: SoftwareVersion::current(),
         },
     };
-    // One id for all attempts: however often it is proposed, the cluster is formed once.
+    // All attempts use the same request ID, so the cluster is formed only once.
     let founding = Proposal { request: RequestId(clock::random()), at: clock::wall(), actor, command };
     Ok(Identity {
         cluster: id,

@@ -1,4 +1,4 @@
-//! Joining a cluster, seen from the node that joins.
+//! The joining node's side of a join.
 
 use super::{COMPLETE, enter, may_enter, wait_until};
 use crate::node::Node;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// Joins the cluster of the member at `address`.
 ///
 /// # Errors
-/// [`Problem`]. Until the member has admitted this node, nothing here has changed.
+/// Fails if the join is rejected or times out. Nothing changes on this node until the member has admitted it.
 pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<JoinDone, Problem> {
     let _one_at_a_time = node.entering.lock().await;
     may_enter(node)?;
@@ -27,29 +27,29 @@ pub async fn join(node: &Arc<Node>, address: Endpoint, token: &str) -> Result<Jo
         node.log.raise(events::JoinTokenDamaged { problem: error.to_string() });
         Problem::new(ProblemKind::BadRequest, error.to_string()).next("on a member: steadfast token create")
     })?;
-    let answer = {
-        let _shown = ShownKey::of_stranger(node)?;
+    let response = {
+        let _join_key = ShownKey::of_stranger(node)?;
         send_request(node, address, &token).await?
     };
-    let identity = admission::identity(node.name(), &node.stranger.key, &token, &answer)
+    let identity = admission::identity(node.name(), &node.stranger.key, &token, &response)
         .map_err(|error| failed(refusal(error, address)))?;
     enter(node, identity).await.map_err(failed)?;
-    let full = || node.state().nodes.get(&answer.node).is_some_and(|record| record.confirmed);
-    if !wait_until(|| full() || node.obstacle.borrow().bars_engine(), COMPLETE).await || !full() {
+    let is_member = || node.state().nodes.get(&response.node).is_some_and(|record| record.confirmed);
+    if !wait_until(|| is_member() || node.obstacle.borrow().bars_engine(), COMPLETE).await || !is_member() {
         let (text, _) = crate::status::why_not(node);
-        let text = format!("this node was admitted, and is not a full member yet: {text}; it goes on trying");
+        let text = format!("this node was admitted but is not a full member yet ({text}); still retrying");
         return Err(failed(Problem::new(ProblemKind::Unavailable, text).next("steadfast status")));
     }
     Ok(JoinDone {
-        cluster: answer.cluster_name.to_string(),
+        cluster: response.cluster_name.to_string(),
         node: node.name().to_string(),
-        voter: node.standing().is_some_and(|standing| standing.voters.contains(&answer.node)),
-        warnings: answer.warnings,
+        voter: node.standing().is_some_and(|standing| standing.voters.contains(&response.node)),
+        warnings: response.warnings,
     })
 }
 
-/// While a node asks, its listener shows the key that it asks with, for it is called back and must
-/// prove that it holds it. A node that was a member before shows what it showed, afterwards.
+/// Makes the listener present the join key while a join request is pending, because the member connects back and
+/// requires proof of that key. Dropping the guard restores the previous certificate.
 struct ShownKey<'n> {
     node: &'n Node,
     before: Arc<rustls::ServerConfig>,
@@ -57,9 +57,9 @@ struct ShownKey<'n> {
 
 impl<'n> ShownKey<'n> {
     fn of_stranger(node: &'n Node) -> Result<Self, Problem> {
-        let stranger = tls::serve::stranger(&node.stranger.certificate, &node.stranger.key)
-            .map_err(|error| internal("the key to join with is not usable", &error))?;
-        Ok(Self { node, before: node.listener.send_replace(stranger) })
+        let join_config = tls::serve::stranger(&node.stranger.certificate, &node.stranger.key)
+            .map_err(|error| internal("the join key is not usable", &error))?;
+        Ok(Self { node, before: node.listener.send_replace(join_config) })
     }
 }
 
@@ -69,7 +69,7 @@ impl Drop for ShownKey<'_> {
     }
 }
 
-/// Asks a member for admission.
+/// Sends the join request to a member.
 async fn send_request(node: &Node, address: Endpoint, token: &JoinToken) -> Result<JoinAnswer, Problem> {
     let request = JoinRequest {
         token: token.id,
@@ -77,7 +77,7 @@ async fn send_request(node: &Node, address: Endpoint, token: &JoinToken) -> Resu
         node: node.name().clone(),
         endpoints: node.config.endpoints.clone(),
         certificate_request: authority::request(&node.stranger.key, node.name())
-            .map_err(|error| internal("the certificate request cannot be made", &error))?,
+            .map_err(|error| internal("cannot create the certificate request", &error))?,
         protocol: PROTOCOL,
         software: SoftwareVersion::current(),
         witness: false,
@@ -95,7 +95,7 @@ async fn send_request(node: &Node, address: Endpoint, token: &JoinToken) -> Resu
     })
 }
 
-/// What a person is told who wanted a node to join.
+/// Converts a failed join into the problem that is shown to the administrator, with the next command.
 #[must_use]
 pub fn refusal(error: AdmissionError, address: Endpoint) -> Problem {
     let text = error.to_string();
@@ -105,7 +105,7 @@ pub fn refusal(error: AdmissionError, address: Endpoint) -> Problem {
             Problem::new(ProblemKind::Conflict, text).next("on a member of the cluster: steadfast token create")
         }
         AdmissionError::Unreachable { .. } => Problem::new(ProblemKind::Unavailable, text).next(format!(
-            "on the member: steadfast status; from here: check the address, the port and firewalls of {address}"
+            "on the member: steadfast status; on this node: check the address, port and firewall rules for {address}"
         )),
         AdmissionError::Unusable(_) => Problem::new(ProblemKind::Internal, text),
     }

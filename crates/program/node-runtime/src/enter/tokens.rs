@@ -9,20 +9,20 @@ use node_data::clock;
 use peer_network::tls::{self, secret_hash};
 use std::time::Duration;
 
-/// How long a token is good unless something else is asked for: time enough to install a node.
+/// The default lifetime of a token, which is long enough to install a node.
 pub const USUAL_LIFE: Duration = Duration::from_secs(3_600);
 
-/// The longest life: a token in a forgotten file must end some day.
+/// The maximum lifetime, so that a token in a forgotten file eventually expires.
 const LONGEST_LIFE: Duration = Duration::from_secs(7 * 86_400);
 
-/// The properties of a token to be made.
+/// The options of a new token.
 #[derive(Debug, Clone)]
 pub struct Wanted {
-    /// The only node that may use it; absent: its first user binds it.
+    /// The only node that may use the token. If `None`, the token is bound to the first node that uses it.
     pub node: Option<NodeName>,
-    /// For how long it is good.
+    /// The lifetime of the token.
     pub life: Duration,
-    /// It admits a witness, and nothing else.
+    /// The token admits only a witness.
     pub witness: bool,
 }
 
@@ -32,14 +32,14 @@ impl Default for Wanted {
     }
 }
 
-/// Makes a token. Its secret is in the answer and nowhere else.
+/// Creates a token. Only the response contains the secret; the database stores its hash.
 ///
 /// # Errors
-/// [`Problem`].
-pub async fn create(node: &Node, actor: Actor, wanted: Wanted) -> Result<TokenMade, Problem> {
-    let Wanted { node: for_node, life, witness } = wanted;
-    if life < Duration::from_secs(1) || life > LONGEST_LIFE {
-        let text = "a token is good for 1 second to 7 days";
+/// Fails if the lifetime is out of range, there is no cluster, or the write fails.
+pub async fn create(node: &Node, actor: Actor, options: Wanted) -> Result<TokenMade, Problem> {
+    let Wanted { node: for_node, life: ttl, witness } = options;
+    if ttl < Duration::from_secs(1) || ttl > LONGEST_LIFE {
+        let text = "the token lifetime must be between 1 second and 7 days";
         return Err(Problem::new(ProblemKind::BadRequest, text).next("steadfast token create --ttl 1h"));
     }
     let state = node.state();
@@ -49,13 +49,13 @@ pub async fn create(node: &Node, actor: Actor, wanted: Wanted) -> Result<TokenMa
         return Err(next.map_or_else(|| problem.clone(), |next| problem.clone().next(next)));
     };
     let authority = tls::certificate(&cluster.ca_certificate)
-        .map_err(|error| internal("the cluster's authority cannot be read", &error))?;
+        .map_err(|error| internal("cannot read the certificate of the cluster CA", &error))?;
     let token = JoinToken {
         id: TokenId(clock::random()),
         secret: clock::random(),
         ca_pin: tls::sha256(authority.as_ref()),
     };
-    let expires = clock::wall().plus(life);
+    let expires = clock::wall().plus(ttl);
     let command = Command::CreateToken {
         token: token.id,
         secret_hash: secret_hash(&token.secret),
@@ -68,12 +68,12 @@ pub async fn create(node: &Node, actor: Actor, wanted: Wanted) -> Result<TokenMa
     Ok(TokenMade { token: token.to_string(), expires: expires.to_string(), address })
 }
 
-/// The tokens that the cluster knows.
+/// Lists the tokens in the cluster database.
 #[must_use]
 pub fn list(node: &Node) -> Vec<TokenShown> {
     let now = clock::wall();
     let state = node.state();
-    let shown = |(id, token): (&TokenId, &model::stored::TokenRecord)| TokenShown {
+    let to_api = |(id, token): (&TokenId, &model::stored::TokenRecord)| TokenShown {
         id: id.to_string(),
         node: token.node.as_ref().map(ToString::to_string),
         state: match &token.used {
@@ -87,5 +87,5 @@ pub fn list(node: &Node) -> Vec<TokenShown> {
         expires: token.expires.to_string(),
         used_by: token.used.as_ref().map(|(name, _)| name.to_string()),
     };
-    state.tokens.iter().map(shown).collect()
+    state.tokens.iter().map(to_api).collect()
 }

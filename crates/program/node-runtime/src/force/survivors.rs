@@ -10,7 +10,7 @@ use peer_network::paths;
 use std::time::Duration;
 use store::engine::LogSummary;
 
-/// How long a survivor may take to answer.
+/// The timeout for a survivor's response.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The other nodes of the cluster.
@@ -30,7 +30,7 @@ pub(super) fn names(nodes: &[(NodeId, NodeName)]) -> String {
 }
 
 impl OtherNodes {
-    /// Divides the other nodes. `named` must be exactly those that are not up.
+    /// Partitions the other nodes into lost nodes and survivors. `named` must be exactly those that are not up.
     pub(super) fn divide(
         others: Vec<(NodeId, NodeName)>,
         is_up: impl Fn(NodeId) -> bool,
@@ -38,22 +38,22 @@ impl OtherNodes {
     ) -> Result<Self, Problem> {
         let (survivors, lost): (Vec<_>, Vec<_>) = others.into_iter().partition(|(id, _)| is_up(*id));
         let is_among =
-            |nodes: &[(NodeId, NodeName)], name: &str| nodes.iter().any(|(_, it)| it.as_str() == name);
+            |nodes: &[(NodeId, NodeName)], name: &str| nodes.iter().any(|(_, member)| member.as_str() == name);
         if let Some(up) = named.iter().find(|name| is_among(&survivors, name)) {
-            return Err(conflict(format!("node {up} is not lost: it is heard from")).next("steadfast status"));
+            return Err(conflict(format!("node {up} is not lost: it is up")).next("steadfast status"));
         }
         if lost.is_empty() && !survivors.is_empty() {
-            return Err(conflict("no node is lost: all are heard from").next("steadfast status"));
+            return Err(conflict("no node is lost: all nodes are up").next("steadfast status"));
         }
         let command = format!("steadfast quorum force --lost {}", names(&lost));
         if let Some(unknown) = named.iter().find(|name| !is_among(&lost, name)) {
-            let text = format!("`{unknown}` is not another node of this cluster; a witness is not named");
+            let text = format!("`{unknown}` is not another node of this cluster; do not list witnesses");
             return Err(conflict(text).next(command.trim_end_matches(" --lost ")));
         }
-        if lost.iter().any(|(_, name)| !named.iter().any(|it| it == name.as_str())) {
+        if lost.iter().any(|(_, name)| !named.iter().any(|listed| listed == name.as_str())) {
             let text = format!(
-                "changes that only the silent nodes have would be lost, and so would these nodes: start those that \
-                 survive, and name each that is lost for good and switched off: {}",
+                "forcing quorum evicts the unreachable nodes ({}) and discards changes that only they have. Start \
+                 those that survive, and list each node that is permanently lost and powered off in --lost",
                 names(&lost)
             );
             return Err(conflict(text).next(command));
@@ -61,16 +61,17 @@ impl OtherNodes {
         Ok(Self { lost, survivors })
     }
 
-    /// Checks that this node may be forced. The caller holds `Node::entering` until the database is rewritten. `witness`
-    /// is a witness or vote place that may still give its vote.
+    /// Checks that quorum may be forced on this node. The caller holds `Node::bootstrap_lock` until the database is
+    /// rewritten. `witness` is a tiebreaker that may still vote.
     pub(super) async fn check_survivors(&self, node: &Node, witness: Option<NodeId>) -> Result<(), Problem> {
         let lost: Vec<NodeId> = self.lost.iter().map(|(id, _)| *id).collect();
         let mut others = Vec::new();
         for (id, name) in &self.survivors {
             let summary = node.call_json(*id, paths::LOG_SUMMARY, &lost, QUERY_TIMEOUT).await.map_err(|error| {
-                conflict(format!("nothing was forced, because the log of {name} cannot be compared: {error}")).next(format!(
-                    "on {name}: steadfast status. If it runs an older release, install this one and restart it. To go on \
-                     without it, switch it off and add it to --lost"
+                let text = format!("quorum was not forced because the log of {name} cannot be compared: {error}");
+                conflict(text).next(format!(
+                    "on {name}: steadfast status. If {name} runs an older release, upgrade and restart it. To continue \
+                     without it, power it off and add it to --lost"
                 ))
             })?;
             others.push(survivor(*id, summary));
@@ -79,15 +80,15 @@ impl OtherNodes {
         force::check(&own, &others, witness).map_err(|refusal| match refusal {
             Refusal::NewerLog(id) => {
                 let name = node.book.name(id);
-                conflict(format!("nothing was forced: {name} has changes that this node lacks"))
+                conflict(format!("quorum was not forced: {name} has changes that this node lacks"))
                     .next(format!("run the same command on {name}"))
             }
             Refusal::CouldBeElected(id) => {
                 let name = node.book.name(id);
-                conflict(format!("nothing was forced: {name} could be elected without this node, and lead a second cluster"))
+                conflict(format!("quorum was not forced: {name} could be elected without this node (split brain)"))
                     .next(format!(
-                        "start the witness if there is one, and wait for the election. If there is still no quorum, run the \
-                         same command on {name}, or switch {name} off and add it to --lost"
+                        "start the witness if there is one, and wait for the election. If there is still no quorum, \
+                         run the same command on {name}, or power off {name} and add it to --lost"
                     ))
             }
         })
@@ -103,20 +104,20 @@ fn own_summary(node: &Node) -> Result<LogSummary, Problem> {
     Ok(node.engine().ok_or_else(no_engine)?.log_summary())
 }
 
-/// Answers a node that is about to force a quorum without `lost`.
+/// Returns this node's log summary to a node that is about to force quorum without `lost`.
 ///
 /// # Errors
-/// [`Problem`]: this node is being forced itself, has a quorum, hears one of `lost`, or has no database.
+/// Fails if this node is being forced itself, has quorum, receives heartbeats from one of `lost`, or has no database.
 pub fn log_summary(node: &Node, lost: &[NodeId]) -> Result<LogSummary, Problem> {
     let name = node.name();
     let Ok(_not_being_forced) = node.entering.try_lock() else {
         return Err(conflict(format!("`steadfast quorum force` or `steadfast join` is running on {name}")));
     };
     if node.quorum().has {
-        return Err(conflict(format!("{name} has a quorum")));
+        return Err(conflict(format!("{name} has quorum")));
     }
     if let Some(up) = lost.iter().find(|id| node.is_up(**id)) {
-        return Err(conflict(format!("{} is not lost: {name} hears it", node.book.name(*up))));
+        return Err(conflict(format!("{} is not lost: {name} sees it as up", node.book.name(*up))));
     }
     own_summary(node)
 }
@@ -142,8 +143,8 @@ mod tests {
     fn wrong_lists_of_lost_nodes_are_refused() {
         let command = "steadfast quorum force --lost n3,n4";
         for (up, named, message, next) in [
-            (&[2][..], &[][..], "name each that is lost", command),
-            (&[2], &["n3"], "name each that is lost", command),
+            (&[2][..], &[][..], "list each node that is permanently lost", command),
+            (&[2], &["n3"], "list each node that is permanently lost", command),
             (&[2], &["n1", "n3", "n4"], "`n1` is not another node", command),
             (&[2], &["n3", "n4", "w1"], "`w1` is not another node", command),
             (&[2], &["n2", "n3", "n4"], "n2 is not lost", "steadfast status"),

@@ -1,6 +1,7 @@
-//! Asks the other voters what they would lack if the leader were lost.
+//! Queries the other voters for problems that would prevent a failover if the leader were lost.
 //!
-//! Each node checks its fence devices and the tiebreaker's storage by itself, and only its own results count once it leads.
+//! Each node checks the fence devices and the tiebreaker's storage itself, and only its own results count once it
+//! leads.
 
 use crate::node::Node;
 use crate::planning;

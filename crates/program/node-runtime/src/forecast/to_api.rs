@@ -10,12 +10,12 @@ use model::GroupName;
 pub fn protection(forecast: &GroupForecast) -> Protection {
     let first = forecast.losses.first();
     let takeover = forecast.losses.iter().find(|loss| loss.outcome == LossOutcome::Takeover);
-    // An interruption by the loss of a node that does not even run the group is what people do not expect.
+    // Mention an interruption caused by a node that does not run the group, because administrators do not expect it.
     let interruption = forecast.losses.iter().skip(1).find(|loss| loss.outcome == LossOutcome::Interrupted);
     let reason = match (first, interruption) {
-        (None, _) => "it does not run".to_owned(),
+        (None, _) => "the group is not running".to_owned(),
         (Some(loss), _) if loss.outcome == LossOutcome::Continues => {
-            "if one of its nodes is lost, it continues on the others".to_owned()
+            "if one of its nodes is lost, the group continues on the others".to_owned()
         }
         (Some(loss), Some(interruption)) if !loss.is_fatal => {
             format!("{}; {}", loss.reason, interruption.reason)

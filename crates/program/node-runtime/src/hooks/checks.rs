@@ -1,4 +1,4 @@
-//! Runs each `[[check]]`, and keeps its result in an attribute of this node.
+//! Runs each `[[check]]`, and publishes its result as an attribute of this node.
 
 use super::{job, run_to_success};
 use crate::node::Node;
@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Between two looks at the file.
+/// The interval at which the cluster configuration is checked for changes.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Runs the checks of the file, for ever.
+/// Runs the configured checks. Never returns.
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut running, mut tasks) = (Vec::<CheckSpec>::new(), JoinSet::new());
     loop {
@@ -32,7 +32,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-/// The verdict of a check, which changes only after `fall` or `rise` contrary results in a row.
+/// The verdict of a check, which changes only after `fall` or `rise` consecutive contrary results.
 #[derive(Default)]
 struct Verdict {
     is_good: Option<bool>,
@@ -40,7 +40,7 @@ struct Verdict {
 }
 
 impl Verdict {
-    /// Counts a result. Returns whether the verdict has changed; the first result sets it.
+    /// Records a result. Returns whether the verdict has changed; the first result sets it.
     fn count(&mut self, is_good: bool, needed: u32) -> bool {
         self.contrary = if self.is_good == Some(is_good) { 0 } else { self.contrary + 1 };
         let changes = self.is_good.is_none() || self.contrary >= needed;

@@ -1,6 +1,6 @@
-//! Delivers one event by a command, a mail or a web hook.
+//! Delivers one event by command, email or webhook.
 //!
-//! Mails go through `sendmail` and web hooks through `curl`, which have the site's relays, authorities and name service.
+//! Email uses `sendmail` and webhooks use `curl`, so the site's relays, CA certificates and name resolution apply.
 
 use super::{job, run_to_success};
 use crate::node::Node;
@@ -8,34 +8,34 @@ use model::desired::Channel;
 use model::stored::{Actor, EventRecord};
 use std::time::Duration;
 
-/// How long one attempt may take.
+/// The timeout of one delivery attempt.
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Delivers a test event once.
 ///
 /// # Errors
-/// The way in which the program failed.
+/// Fails if the delivering program fails, with its exit status and last line of output.
 pub async fn deliver_test(node: &Node, channel: &Channel, by: &Actor) -> Result<(), String> {
     let draft = events::Draft::from(events::NotificationTest { by: by.to_string() });
     deliver(node, channel, &draft.into_record(0, node.name().clone(), node_data::clock::wall())).await
 }
 
 pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord) -> Result<(), String> {
-    let cluster = node.identity.borrow().as_ref().map(|it| it.cluster_name.to_string()).unwrap_or_default();
+    let cluster = node.identity.borrow().as_ref().map(|identity| identity.cluster_name.to_string()).unwrap_or_default();
     let about = event.fields.get("node").and_then(|name| name.as_str()).unwrap_or(event.node.as_str());
-    let facts = serde_json::json!({
+    let payload = serde_json::json!({
         "cluster": cluster, "event": event.id, "name": event.name, "level": event.level, "time": event.time.to_string(),
         "group": event.group().unwrap_or_default(), "node": about, "reporter": event.node, "text": event.text,
     });
     let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let (mut job, input) = match channel {
-        Channel::Command(command) => (job(command), format!("{facts}\n")),
+        Channel::Command(command) => (job(command), format!("{payload}\n")),
         Channel::Mail(to) => {
             (job(&[words("/usr/sbin/sendmail -i --"), to.clone()].concat()), mail(&cluster, to, about, event))
         }
-        // On standard input, where other users cannot read the URL.
+        // The URL is passed on standard input, where other users cannot read it.
         Channel::Webhook(url) => {
-            let body = facts.to_string().replace('\\', "\\\\").replace('"', "\\\"");
+            let body = payload.to_string().replace('\\', "\\\\").replace('"', "\\\"");
             let options = format!(
                 "url = \"{url}\"\nheader = \"Content-Type: application/json\"\ndata-raw = \"{body}\"\n"
             );
@@ -47,7 +47,7 @@ pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord)
             )
         }
     };
-    for (name, value) in facts.as_object().into_iter().flatten() {
+    for (name, value) in payload.as_object().into_iter().flatten() {
         let value = value.as_str().map_or_else(|| value.to_string(), |text| text.replace('\0', ""));
         job = job.env(format!("STEADFAST_{}", name.to_uppercase()), value);
     }
@@ -55,16 +55,16 @@ pub(super) async fn deliver(node: &Node, channel: &Channel, event: &EventRecord)
     run_to_success(&job, LIMIT).await
 }
 
-/// The headers hold names only, so that no text of an event can add one.
+/// Formats an email. The headers contain only names, so event text cannot inject a header.
 fn mail(cluster: &str, to: &[String], about: &str, event: &EventRecord) -> String {
     let EventRecord { id, name, level, time, node, text, .. } = event;
     let subject = format!(
         "[{cluster}] {level}: {name} {}{about}",
-        event.group().map(|it| format!("{it} on ")).unwrap_or_default()
+        event.group().map(|group| format!("{group} on ")).unwrap_or_default()
     );
     let subject: String = subject.chars().filter(|char| (' '..='~').contains(char)).collect();
     let advice = events::entry(*id)
-        .map(|it| format!("Cause: {}\n\nRemedy: {}\n\n", it.cause, it.remedy))
+        .map(|entry| format!("Cause: {}\n\nRemedy: {}\n\n", entry.cause, entry.remedy))
         .unwrap_or_default();
     format!(
         "To: {}\nSubject: {subject}\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\

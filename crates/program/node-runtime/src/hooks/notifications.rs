@@ -1,8 +1,8 @@
-//! Sends this node's events to each `[[notify]]` that wants them.
+//! Sends this node's events to each matching `[[notify]]` recipient.
 //!
-//! Every node logs the changes of the cluster and the loss of a node. Of these, the oldest member that is up sends at
-//! once. The others wait until they would have noticed its loss, and send if they have taken its place. So an event may
-//! arrive twice, and needs no quorum to arrive.
+//! Every node logs database changes and node failures. For these events, the oldest member that is up sends
+//! immediately. The others wait long enough to detect that member's failure, and send if they are then the oldest.
+//! An event may therefore be delivered twice, and delivery does not require quorum.
 
 use super::delivery::deliver;
 use crate::node::Node;
@@ -16,13 +16,13 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Events that wait for one recipient.
+/// The maximum number of queued events per recipient.
 const QUEUE_MAX: usize = 1_000;
 
-/// The pause before each attempt, in seconds.
+/// The delay before each attempt, in seconds.
 const PAUSES_S: [u64; 6] = [0, 1, 5, 30, 120, 600];
 
-/// A recipient, with the task that delivers to it in order. Dropping it ends the task.
+/// A recipient's queue, with the task that delivers its events in order. Dropping the queue aborts the task.
 struct Queue {
     spec: NotifySpec,
     events: mpsc::Sender<EventRecord>,
@@ -30,11 +30,11 @@ struct Queue {
     _task: tokio::task::JoinSet<()>,
 }
 
-/// Sends events, for ever.
+/// Dispatches events to their recipients until the event log is closed.
 pub(crate) async fn run(node: Arc<Node>) {
     let (mut events, started) = (node.log.subscribe(), node_data::clock::wall());
     let (mut queues, mut held) = (BTreeMap::new(), VecDeque::<(Instant, EventRecord)>::new());
-    // Kept while the database is closed, which is worth a notification itself.
+    // Cached so that notifications are still sent while the database is closed, including the one about that.
     let mut spec = Arc::<ClusterSpec>::default();
     loop {
         let due = held.front().map(|(due, _)| *due);
@@ -42,7 +42,8 @@ pub(crate) async fn run(node: Arc<Node>) {
             received = events.recv() => match received {
                 Ok(event) => (event, false),
                 Err(RecvError::Lagged(count)) => {
-                    spec.notify.iter().for_each(|it| report_failure(&node, it, format!("{count} events came too fast")));
+                    let problem = format!("{count} events were dropped because they arrived too fast");
+                    spec.notify.iter().for_each(|to| report_failure(&node, to, problem.clone()));
                     continue;
                 }
                 Err(RecvError::Closed) => return,
@@ -54,9 +55,9 @@ pub(crate) async fn run(node: Arc<Node>) {
         };
         spec = node.engine().map_or(spec, |engine| engine.state().spec.clone());
         queues.retain(|_, queue: &mut Queue| spec.notify.contains(&queue.spec));
-        // A node that catches up logs old changes.
+        // A node that is catching up logs old changes, which must not be sent.
         let is_old = event.revision.is_some() && event.time < started;
-        let recipients: Vec<_> = spec.notify.iter().filter(|it| !is_old && wants(it, &event)).collect();
+        let recipients: Vec<_> = spec.notify.iter().filter(|to| !is_old && wants(to, &event)).collect();
         let is_shared = event.revision.is_some()
             || [events::NodeDown::ENTRY.id, events::NodeUp::ENTRY.id].contains(&event.id);
         if !is_shared || !node.others().iter().any(|other| Some(other.id) < node.id() && node.is_up(other.id))
@@ -70,13 +71,13 @@ pub(crate) async fn run(node: Arc<Node>) {
 
 fn wants(recipient: &NotifySpec, event: &EventRecord) -> bool {
     let rank =
-        |level: &str| ["information", "warning", "error", "critical"].iter().position(|it| *it == level);
+        |level: &str| ["information", "warning", "error", "critical"].iter().position(|name| *name == level);
     let is_chosen = recipient.events.contains(&event.id)
-        || recipient.level.as_ref().is_some_and(|it| rank(&event.level) >= rank(it));
-    let is_about_them =
-        recipient.groups.is_empty() || recipient.groups.iter().any(|it| event.group() == Some(it.as_str()));
-    // Two recipients that fail would tell each other of it for ever.
-    is_chosen && is_about_them && event.id != events::NotificationFailed::ENTRY.id
+        || recipient.level.as_ref().is_some_and(|minimum| rank(&event.level) >= rank(minimum));
+    let matches_group =
+        recipient.groups.is_empty() || recipient.groups.iter().any(|group| event.group() == Some(group.as_str()));
+    // Two failing recipients would otherwise notify each other endlessly.
+    is_chosen && matches_group && event.id != events::NotificationFailed::ENTRY.id
 }
 
 fn enqueue(
@@ -95,25 +96,25 @@ fn enqueue(
         report_failure(
             node,
             recipient,
-            format!("{QUEUE_MAX} events wait already, and further ones are dropped"),
+            format!("the queue is full ({QUEUE_MAX} events), and further events are dropped"),
         );
     }
 }
 
 async fn deliver_in_order(node: Arc<Node>, recipient: NotifySpec, mut waiting: mpsc::Receiver<EventRecord>) {
     while let Some(event) = waiting.recv().await {
-        for (attempt, pause_s) in (1..).zip(PAUSES_S) {
-            sleep(Duration::from_secs(pause_s)).await;
+        for (attempt, delay_s) in (1..).zip(PAUSES_S) {
+            sleep(Duration::from_secs(delay_s)).await;
             match deliver(&node, &recipient.channel, &event).await {
                 Ok(()) => break,
                 Err(problem) if attempt == 1 => {
-                    report_failure(&node, &recipient, format!("{problem}; it is tried again"));
+                    report_failure(&node, &recipient, format!("{problem}; retrying"));
                 }
                 Err(problem) if attempt == PAUSES_S.len() => {
                     report_failure(
                         &node,
                         &recipient,
-                        format!("{problem}; event {} of {} is given up", event.id, event.time),
+                        format!("{problem}; giving up on event {} of {}", event.id, event.time),
                     );
                 }
                 Err(_) => {}

@@ -1,6 +1,6 @@
-//! Groups for which the cluster does no more by itself, as the leader reports them.
+//! The leader's events about groups that are failed or partial, or whose takeover is unsafe.
 //!
-//! Each is reported once, when it begins; `status` shows it as an alarm for as long as it lasts.
+//! Each condition is logged once, when it begins. `status` shows it as an alarm for as long as it lasts.
 
 use crate::node::Node;
 use model::stored::ClusterState;
@@ -8,7 +8,7 @@ use model::{GroupName, NodeId};
 use planner::Takeover;
 use std::collections::BTreeSet;
 
-/// The concerns that were reported and still hold.
+/// The conditions that have been logged and still hold.
 #[derive(Debug, Default)]
 pub(super) struct Reported(BTreeSet<Concern>);
 
@@ -19,16 +19,16 @@ enum Concern {
 }
 
 impl Reported {
-    /// Looks at everything anew, and raises events for new concerns.
+    /// Re-evaluates all groups, and logs an event for each new condition.
     pub(super) fn report_new(&mut self, node: &Node, state: &ClusterState) {
-        let mut now = BTreeSet::new();
+        let mut current = BTreeSet::new();
         for (group, state, reason) in crate::status::groups::group_states(node) {
             if matches!(state, "failed" | "partial") {
                 let concern = Concern::Failed(group.clone());
                 if !self.0.contains(&concern) {
                     node.log.raise(events::GroupFailed { group, state: state.to_owned(), reason });
                 }
-                now.insert(concern);
+                current.insert(concern);
             }
         }
         for (group, owner, reason) in not_safe(node, state) {
@@ -38,13 +38,13 @@ impl Reported {
             {
                 node.log.raise(events::TakeoverNotSafe { group, node: name, reason });
             }
-            now.insert(concern);
+            current.insert(concern);
         }
-        self.0 = now;
+        self.0 = current;
     }
 }
 
-/// Groups of lost nodes that nobody takes over by himself, and why not.
+/// The groups of lost nodes that cannot be taken over automatically, each with its owner and the reason.
 pub fn not_safe(node: &Node, state: &ClusterState) -> Vec<(GroupName, NodeId, String)> {
     let copies =
         state.groups.iter().flat_map(|(group, record)| record.copies.keys().map(move |id| (group, *id)));
@@ -52,7 +52,7 @@ pub fn not_safe(node: &Node, state: &ClusterState) -> Vec<(GroupName, NodeId, St
     let lost =
         copies.filter(|(_, id)| !observed.is_available(*id) && !node.leading.fences.will_fence(state, *id));
     lost.filter_map(|(group, id)| match node.leading.leases.takeover(node, state, group, id) {
-        Takeover::Never(why) => Some((group.clone(), id, why)),
+        Takeover::Never(reason) => Some((group.clone(), id, reason)),
         Takeover::Now | Takeover::At(_) => None,
     })
     .collect()

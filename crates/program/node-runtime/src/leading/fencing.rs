@@ -1,10 +1,10 @@
 //! Drives the state machine `execution::fencing`: supplies its inputs, and runs each operation in a task of its own.
 //!
-//! * `power`: switching a node off and on with one device.
+//! * `power`: powering a node off and on with one device.
 //! * `storage`: devices that only cut a node off from its disks.
 //! * `devices`: the periodic check of the devices, and what is known about them.
 //! * `records`: the devices' state in the database, and the alarms that follow from it.
-//! * `target`: this node's part in its own devices.
+//! * `target`: this node as the target of its own devices.
 //! * `manual`: `steadfast node fence`.
 
 pub mod devices;
@@ -27,9 +27,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// The reason for which a storage fence cannot stand in for a power switch.
+/// The reason why a storage fence cannot replace a power fence.
 pub(crate) const STORAGE_ONLY: &str =
-    "it only cuts the node off from its storage; this needs a device that switches the power";
+    "the device only cuts off storage access, but a power fence device is required";
 
 /// Fences while this node leads. Never returns.
 pub async fn run(node: Arc<Node>) {
@@ -43,7 +43,7 @@ pub async fn run(node: Arc<Node>) {
                     driver.powered_off.extend(powered_off.map(|powered_off| (id, powered_off)));
                     driver.fencer.finish(id, outcome);
                 }
-                // The operation would never finish, so this part is restarted.
+                // The operation would never finish, so the fencing task is restarted.
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 Err(_) => {}
             },
@@ -56,7 +56,7 @@ struct Driver {
     node: Arc<Node>,
     fencer: Fencer,
     operations: JoinSet<(NodeId, Outcome, Option<PoweredOff>)>,
-    /// The nodes that are switched off and not yet on again.
+    /// The nodes that are powered off and not yet powered on again.
     powered_off: BTreeMap<NodeId, PoweredOff>,
 }
 
@@ -126,7 +126,7 @@ fn targets(node: &Node, state: &ClusterState) -> BTreeMap<NodeId, Target> {
     with_devices.into_iter().map(|(id, record)| (*id, target(*id, record))).collect()
 }
 
-/// The incarnation of a node that is heard now.
+/// The current incarnation of a node, if the node is up.
 fn heard_incarnation(node: &Node, id: NodeId) -> Option<Incarnation> {
     if Some(id) == node.id() {
         return Some(node.incarnation());
@@ -158,7 +158,7 @@ async fn run_operation(
     (if succeeded { Outcome::Succeeded } else { Outcome::Failed }, None)
 }
 
-/// Plans on another thread: in a large cluster that takes longer than a heartbeat may be late.
+/// Whether fencing the node would help. Plans on another thread, so that a large cluster does not delay heartbeats.
 async fn check_purpose(node: Arc<Node>, id: NodeId, cause: Cause) -> bool {
     let checked = scheduling::run_below_real_time(move || {
         let (reports, _) = node.leading.reports();
@@ -182,12 +182,12 @@ async fn fence(
     Ok((Outcome::Succeeded, Some(power::switch_off(node, id, path, device, AfterFence::Boot).await?)))
 }
 
-/// Releases the groups of a node that is off, unless it has started another incarnation meanwhile.
+/// Releases the groups of a powered-off node, unless it has started a new incarnation in the meantime.
 pub(crate) async fn confirm_down(node: &Node, name: NodeName, incarnation: Option<Incarnation>) -> bool {
     let command = Command::ConfirmDown { node: name.clone(), incarnation };
     let written = node.write(Actor::Node(node.name().clone()), command).await;
     if let Err(problem) = &written {
-        tracing::warn!(%problem, node = %name, "the groups of a fenced node were not released");
+        tracing::warn!(%problem, node = %name, "could not release the groups of a fenced node");
     }
     written.is_ok()
 }

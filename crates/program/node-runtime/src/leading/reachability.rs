@@ -70,21 +70,21 @@ fn execute(node: &Arc<Node>, engine: &TheEngine, action: Action) {
 
 async fn probe(node: Arc<Node>, id: NodeId) {
     let timeout = contact_timeout(&node.timers());
-    let answer = if node.state().speaks(3) {
+    let response = if node.state().speaks(3) {
         node.call_json::<BrokenLinks>(id, paths::LINKS, &(), timeout).await
     } else {
-        // Every version answers this request.
+        // Every protocol version supports this request.
         node.call_json::<Vec<MemberHint>>(id, paths::MEMBERS, &(), timeout)
             .await
             .map(|_| BrokenLinks::default())
     };
-    match answer {
+    match response {
         Ok(links) => node.leading.reachability().probe_answered(id, &links),
-        Err(error) => tracing::debug!(%error, node = %id, "a probe failed"),
+        Err(error) => tracing::debug!(%error, node = %id, "reachability probe failed"),
     }
 }
 
-/// This node's answer to a probe.
+/// This node's response to a probe.
 #[must_use]
 pub fn broken_links(node: &Node) -> BrokenLinks {
     let members = node.other_members().into_iter().map(|member| member.id);
@@ -95,14 +95,14 @@ pub fn broken_links(node: &Node) -> BrokenLinks {
 }
 
 async fn hand_over(node: Arc<Node>, engine: TheEngine, successor: NodeId) {
-    let _voters_stay = node.changing_members.lock().await;
+    let _membership_guard = node.changing_members.lock().await;
     match (engine.transfer_leadership(successor).await, node.book.member(successor)) {
         (Ok(()), Some(to)) => {
             let reason = "it receives no heartbeats or no requests from most voters".to_owned();
             node.log.raise(events::LeadershipTransferred { from: node.name().clone(), to: to.name, reason });
         }
         (Ok(()), None) => {}
-        (Err(error), _) => tracing::info!(%error, "the leadership was not transferred"),
+        (Err(error), _) => tracing::info!(%error, "could not transfer leadership"),
     }
 }
 
@@ -131,8 +131,8 @@ pub fn alarms(node: &Node) -> Vec<Alarm> {
     let alarm = |event: u32, id: NodeId, text: String| Alarm { event, node: node.book.name(id), text };
     let faults = verdicts.into_iter().filter_map(|(id, reach)| {
         let effect = match reach {
-            Reach::Impaired(_) => "It keeps its groups while its lease lasts, and gets no others",
-            _ => "It counts as down",
+            Reach::Impaired(_) => "The node keeps its groups while its lease is valid, but gets no new ones",
+            _ => "The node is treated as down",
         };
         let text = format!("{}. {effect}", describe_fault(node, id, reach.fault()?));
         Some(alarm(events::NodeUnreachable::ENTRY.id, id, text))
@@ -142,7 +142,7 @@ pub fn alarms(node: &Node) -> Vec<Alarm> {
             format!("{}; the cluster may not survive the loss of its leader", describe_link(node, id, fault));
         alarm(events::PeerLinkBroken::ENTRY.id, id, text)
     });
-    // For a follower that still receives these heartbeats. Older versions would show the alarm beside their own.
+    // For followers that still receive these heartbeats. Older versions would show this alarm in addition to their own.
     let is_forwarded = crate::planning::leads(node) && node.state().speaks(3);
     let silent = node.other_members().into_iter().filter(|other| is_forwarded && !node.is_up(other.id));
     let silent = silent.map(|other| {

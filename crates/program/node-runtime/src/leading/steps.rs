@@ -1,4 +1,4 @@
-//! Asking the database and the nodes for what a plan wants now.
+//! Executes the steps of a plan, as writes to the database and orders to the nodes.
 
 use super::answered;
 use crate::node::Node;
@@ -14,25 +14,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::runtime::Handle;
 
-/// Takes steps on the daemon's runtime, beside the thread that plans.
+/// Runs steps on the daemon's runtime, concurrently with the planning thread.
 pub(super) struct Steps {
     pub(super) node: Arc<Node>,
     pub(super) runtime: Handle,
 }
 
-/// Groups that are given to nodes by one command. All of a thousand would be a long message in the way of heartbeats.
+/// The maximum number of group assignments in one command. A thousand at once would delay heartbeats.
 const OWNERS_IN_A_COMMAND: usize = 250;
 
-/// Orders in one message.
+/// The maximum number of orders in one request.
 const ORDERS_IN_A_MESSAGE: usize = 100;
 
 impl Steps {
-    /// Asks, and tells the executor what became of it. `together`: every member knows the messages for several steps.
-    pub(super) fn take(&self, taken: Vec<(Key, Dispatch)>, together: bool) {
+    /// Dispatches steps, and queues their results for the executor. `batching`: all members support batched requests.
+    pub(super) fn take(&self, steps: Vec<(Key, Dispatch)>, batching: bool) {
         let mut owners = Vec::new();
         let mut orders: BTreeMap<NodeId, Vec<(Key, Order)>> = BTreeMap::new();
-        for (key, dispatch) in taken {
-            tracing::debug!(?key, "asked");
+        for (key, dispatch) in steps {
+            tracing::debug!(?key, "step dispatched");
             match Request::from(dispatch) {
                 Request::Order(node, order) => orders.entry(node).or_default().push((key, order)),
                 Request::Write(command) => match *command {
@@ -43,13 +43,13 @@ impl Steps {
                 },
             }
         }
-        for some in owners.chunks(if together { OWNERS_IN_A_COMMAND } else { 1 }) {
-            self.runtime.spawn(give_groups(self.node.clone(), some.to_vec()));
+        for batch in owners.chunks(if batching { OWNERS_IN_A_COMMAND } else { 1 }) {
+            self.runtime.spawn(give_groups(self.node.clone(), batch.to_vec()));
         }
-        for (whom, orders) in orders {
-            self.node.leading.reachability().order_sent(whom);
-            for some in orders.chunks(if together { ORDERS_IN_A_MESSAGE } else { 1 }) {
-                self.runtime.spawn(give_orders(self.node.clone(), whom, some.to_vec()));
+        for (target, orders) in orders {
+            self.node.leading.reachability().order_sent(target);
+            for batch in orders.chunks(if batching { ORDERS_IN_A_MESSAGE } else { 1 }) {
+                self.runtime.spawn(give_orders(self.node.clone(), target, batch.to_vec()));
             }
         }
     }
@@ -62,7 +62,7 @@ impl Steps {
         });
     }
 
-    /// Forgets the failures of a group. One that is not written is asked for again.
+    /// Clears the failures of a group. If the write fails, the leader requests it again.
     pub(super) fn clear_failures(&self, group: GroupName) {
         let node = self.node.clone();
         self.runtime.spawn(async move {
@@ -72,7 +72,7 @@ impl Steps {
     }
 }
 
-/// Gives groups to nodes. If one of several is refused, each is asked for by itself.
+/// Assigns groups to nodes. If a batch is rejected, each assignment is retried individually.
 async fn give_groups(node: Arc<Node>, owners: Vec<(Key, NewOwner)>) {
     if owners.len() > 1 {
         let all = owners.iter().map(|(_, owner)| owner.clone()).collect();
@@ -82,8 +82,8 @@ async fn give_groups(node: Arc<Node>, owners: Vec<(Key, NewOwner)>) {
         }
     }
     let each = owners.into_iter().map(|(key, owner)| {
-        let NewOwner { group, node: whom, if_generation, failover } = owner;
-        let command = Command::Own { group, node: whom, if_generation, failover };
+        let NewOwner { group, node: owner_id, if_generation, failover } = owner;
+        let command = Command::Own { group, node: owner_id, if_generation, failover };
         async { (key, write(&node, command).await) }
     });
     let results = futures::future::join_all(each).await;
@@ -91,12 +91,12 @@ async fn give_groups(node: Arc<Node>, owners: Vec<(Key, NewOwner)>) {
 }
 
 async fn give_orders(node: Arc<Node>, whom: NodeId, orders: Vec<(Key, Order)>) {
-    let answers = ordered(&node, whom, &orders).await;
-    let results = orders.into_iter().zip(answers).map(|((key, order), answer)| match answer {
+    let responses = ordered(&node, whom, &orders).await;
+    let results = orders.into_iter().zip(responses).map(|((key, order), response)| match response {
         Ok((incarnation, number)) => (key, StepResult::Ordered(incarnation, number)),
         Err(why) => {
             let whom = node.book.name(whom);
-            tracing::info!(%whom, action = %order.action, group = %order.group, why, "an order was not followed");
+            tracing::info!(%whom, action = %order.action, group = %order.group, why, "order rejected");
             (key, StepResult::Refused)
         }
     });
@@ -104,34 +104,34 @@ async fn give_orders(node: Arc<Node>, whom: NodeId, orders: Vec<(Key, Order)>) {
     answered(&node, results);
 }
 
-/// A node's answer to each order.
+/// Sends orders to a node, and returns its response to each.
 async fn ordered(
     node: &Arc<Node>,
-    whom: NodeId,
+    target: NodeId,
     orders: &[(Key, Order)],
 ) -> Vec<Result<(Incarnation, u64), String>> {
-    let turns = node.leading.turns(whom);
-    let _turn = turns.acquire().await;
+    let permits = node.leading.turns(target);
+    let _permit = permits.acquire().await;
     let all: Vec<&Order> = orders.iter().map(|(_, order)| order).collect();
-    if Some(whom) == node.id() {
+    if Some(target) == node.id() {
         return crate::running::orders(node, &all).await;
     }
-    let answers = match orders {
+    let responses = match orders {
         [(_, order)] => {
-            let answer = node.call_json::<(Incarnation, u64)>(whom, paths::ORDER, order, ORDER_TIMEOUT).await;
-            answer.map(|answer| vec![Ok(answer)])
+            let response = node.call_json::<(Incarnation, u64)>(target, paths::ORDER, order, ORDER_TIMEOUT).await;
+            response.map(|response| vec![Ok(response)])
         }
-        _ => node.call_json::<Vec<_>>(whom, paths::ORDERS, &all, ORDER_TIMEOUT).await,
+        _ => node.call_json::<Vec<_>>(target, paths::ORDERS, &all, ORDER_TIMEOUT).await,
     };
-    let nothing = |why: String| vec![Err(why); orders.len()];
-    match answers {
-        Ok(answers) if answers.len() == orders.len() => answers,
-        Ok(answers) => nothing(format!("{} answers to {} orders", answers.len(), orders.len())),
-        Err(error) => nothing(error.to_string()),
+    let fail_all = |why: String| vec![Err(why); orders.len()];
+    match responses {
+        Ok(responses) if responses.len() == orders.len() => responses,
+        Ok(responses) => fail_all(format!("received {} responses to {} orders", responses.len(), orders.len())),
+        Err(error) => fail_all(error.to_string()),
     }
 }
 
-/// Proposed here and nowhere else: another leader has its own plan.
+/// Proposes a command locally. It is never forwarded, because another leader would have its own plan.
 async fn write(node: &Arc<Node>, command: Command) -> StepResult {
     let Some(engine) = node.engine() else { return StepResult::NotWritten };
     let (request, actor) = (RequestId(clock::random()), Actor::Node(node.name().clone()));
@@ -143,18 +143,18 @@ async fn write(node: &Arc<Node>, command: Command) -> StepResult {
     let is_last = writes.fetch_sub(1, Ordering::Relaxed) == 1;
     match outcome {
         Ok(Outcome::Done { revision, .. }) => {
-            // The others learn at once what is committed, not with the next heartbeat; or with the next write.
+            // Announce the commit now instead of with the next heartbeat, unless another pending write will do so.
             if is_last {
                 engine.beat_now().await;
             }
             StepResult::Done(revision)
         }
         Ok(refused) => {
-            tracing::info!(what, %refused, "the database refused a step");
+            tracing::info!(what, %refused, "the cluster database rejected a step");
             StepResult::Refused
         }
         Err(error) => {
-            tracing::info!(what, %error, "a step was not written");
+            tracing::info!(what, %error, "could not write a step to the cluster database");
             StepResult::NotWritten
         }
     }

@@ -1,4 +1,4 @@
-//! Renews this node's lease: with each heartbeat while it owns groups, over whichever network answers.
+//! Renews this node's lease with each heartbeat while it owns groups, over any working network.
 
 pub use execution::takeover_wait::settings_of;
 
@@ -10,10 +10,10 @@ use model::stored::{LeaseGrant, LeaseRequest};
 use peer_network::paths;
 use std::sync::Arc;
 
-/// The figures that leases run with here.
+/// The lease settings of this node.
 pub fn settings(node: &Node) -> Settings {
     let state = node.state();
-    // On a machine of its own nothing may pause the clocks: what is vouched for is of guests.
+    // `assume_pause_below` applies only to virtual machines; on physical machines, no clock pause is expected.
     let pause_ms = state.spec.assume_pause_below_ms.filter(|_| node.running.means().guest);
     settings_of(&node.timers(), state.spec.stall_policy, pause_ms)
 }
@@ -35,8 +35,8 @@ pub fn beat(node: &Arc<Node>) {
             let granted = with(&node, |runner| runner.granted(now(), &grant));
             if let Some(Granted::Paused(pause)) = granted {
                 tracing::warn!(
-                    ?pause,
-                    "this machine's clock stood still; everything is stopped and started anew"
+                    pause = %model::HumanDuration(pause),
+                    "this machine's clock was paused; restarting all groups on this node"
                 );
             }
         }
@@ -44,10 +44,10 @@ pub fn beat(node: &Arc<Node>) {
 }
 
 async fn send_request(node: &Node, leader: model::NodeId, request: &LeaseRequest) -> Option<LeaseGrant> {
-    // A grant that comes later than the lease would last is of no use.
-    let limit = node.timers().lease;
-    let answer = node.call_json::<Option<LeaseGrant>>(leader, paths::LEASE, request, limit).await;
-    answer
-        .inspect_err(|error| tracing::debug!(%error, "the leader did not answer a request for the lease"))
+    // A grant that arrives after the lease duration would already have expired.
+    let timeout = node.timers().lease;
+    let response = node.call_json::<Option<LeaseGrant>>(leader, paths::LEASE, request, timeout).await;
+    response
+        .inspect_err(|error| tracing::debug!(%error, "the leader did not respond to a lease request"))
         .ok()?
 }

@@ -1,52 +1,52 @@
-//! Obstacles that keep this node from taking part in its cluster.
+//! Obstacles that keep this node from participating in its cluster.
 
 use model::stored::ProtocolRange;
 use model::{Incarnation, NodeName};
 
-/// An obstacle to taking part, beyond those that the engine sees. At most one of these is
-/// true at a time; the first that was found stands until it is resolved.
+/// An obstacle to participation that the engine itself does not detect or resolve. At most one is recorded at a time,
+/// and it remains until it is resolved or replaced.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Obstacle {
-    /// Nothing does.
+    /// There is no obstacle.
     #[default]
     None,
-    /// A member said that this node was evicted.
+    /// A member reported that this node was evicted.
     Evicted {
-        /// The member that said so.
+        /// The reporting member.
         told_by: NodeName,
     },
-    /// A member said that another daemon is alive with this node's identity, or that this node's
-    /// data directory is an older copy.
+    /// A member reported that another daemon is running with this node's identity, or that this node's data directory
+    /// is an outdated copy.
     Duplicate {
-        /// The member that said so.
+        /// The reporting member.
         told_by: NodeName,
-        /// The life that was first, where it is another process that lives.
+        /// The incarnation of the other daemon, if one is running.
         first: Option<Incarnation>,
-        /// The explanation for people.
+        /// The explanation for the administrator.
         text: String,
     },
-    /// A member speaks no protocol that this node speaks.
+    /// A member has no protocol version in common with this node.
     Incompatible {
-        /// The member that speaks another protocol.
+        /// The incompatible member.
         told_by: NodeName,
-        /// The protocols that it speaks.
+        /// The protocol versions that the member supports.
         theirs: ProtocolRange,
-        /// The software that it runs.
+        /// The member's software version.
         software: String,
     },
     /// The identity or the cluster database cannot be used.
     Unusable {
-        /// The problem, with the file that has it.
+        /// The problem, including the affected file.
         problem: String,
-        /// The commands that help.
+        /// The recovery commands.
         next: String,
     },
-    /// The cluster has lost changes that this node has, so it cannot follow any more.
+    /// The cluster has lost changes that this node has, so this node can no longer follow the leader.
     Diverged {
-        /// The commands that help.
+        /// The recovery commands.
         next: String,
     },
-    /// The cluster database could not be written, and waits for its disk.
+    /// The cluster database has stopped after a failed write, and is restarted when the disk allows it.
     Stopped {
         /// The problem.
         problem: String,

@@ -12,7 +12,7 @@ use resource_api::Note;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// Everything that is known here.
+/// Builds the planner's view from everything that this node knows.
 pub fn view(node: &Node, state: &ClusterState, reports: &Reports) -> View {
     Inputs { state, reports, observed: &observations(node, state), environment: node }.view()
 }
@@ -66,7 +66,7 @@ pub fn attributes(node: &Node) -> BTreeMap<String, BTreeMap<String, String>> {
     all
 }
 
-/// The members in the order of joining, each with its standing.
+/// The nodes in the order of joining, each with its availability.
 pub fn standings<'s>(
     node: &Node,
     state: &'s ClusterState,
@@ -75,7 +75,7 @@ pub fn standings<'s>(
     state.nodes.iter().map(move |(id, record)| (*id, record, observed.standing(state, &reports, *id, record)))
 }
 
-/// The standing of one member.
+/// The availability of one node.
 pub fn standing(
     node: &Node,
     state: &ClusterState,

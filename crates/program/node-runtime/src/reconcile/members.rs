@@ -1,4 +1,4 @@
-//! The leader's: the engine's members follow the database's, and those that should vote do.
+//! On the leader: reconciles the Raft membership with the members in the database, and chooses the voters.
 
 use crate::node::{Node, TheEngine};
 use crate::third_vote;
@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::engine::{Role, Standing};
 
-/// Between two looks. A joining node waits for about three of them.
+/// The poll interval. A join takes about three polls.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// How long one step may take.
+/// The timeout of one membership change.
 const STEP: Duration = Duration::from_secs(5);
 
-/// Keeps the members, for ever; does something only while this node leads.
+/// Reconciles the membership while this node is the leader. Never returns.
 pub(crate) async fn keep_members(node: Arc<Node>) {
     loop {
         clock::beat(LOOK).await;
@@ -34,12 +34,12 @@ pub(crate) async fn keep_members(node: Arc<Node>) {
 async fn step(node: &Node, engine: &TheEngine, standing: &Standing, state: &ClusterState) {
     let wanted: BTreeSet<NodeId> = state.members().map(|(id, _)| id).collect();
     let present: BTreeSet<NodeId> = standing.voters.union(&standing.learners).copied().collect();
-    if let Some(stranger) = present.difference(&wanted).next() {
-        note("removing a node", engine.remove(*stranger, STEP).await);
+    if let Some(removed) = present.difference(&wanted).next() {
+        note("remove a node", engine.remove(*removed, STEP).await);
         return;
     }
     if let Some(missing) = wanted.difference(&present).next() {
-        note("adding a learner", engine.add_learner(*missing, STEP).await);
+        note("add a learner", engine.add_learner(*missing, STEP).await);
         return;
     }
     let chosen = choose(node, standing, state);
@@ -51,11 +51,11 @@ async fn step(node: &Node, engine: &TheEngine, standing: &Standing, state: &Clus
         if changed.is_ok() {
             raise_changes(node, &standing.voters, &chosen);
         }
-        note("changing the voters", changed);
+        note("change the voters", changed);
         return;
     }
     for (id, record) in state.members() {
-        // One that has caught up and does not vote is one that need not.
+        // The voters are final at this point, so a member that has caught up is confirmed even as a learner.
         if !record.confirmed && node.is_up(id) && standing.caught_up(id) {
             write(node, &record.name, Command::Confirm { node: id }).await;
             if record.software != SoftwareVersion::current() {
@@ -67,7 +67,7 @@ async fn step(node: &Node, engine: &TheEngine, standing: &Standing, state: &Clus
     record_witness(node, state).await;
 }
 
-/// Keeps the record of the witness, which writes nothing itself.
+/// Updates the record of the witness, which does not write to the database itself.
 async fn record_witness(node: &Node, state: &ClusterState) {
     let Some(hello) = node.witness_hello.borrow().clone() else { return };
     let Some(record) = state.witnesses.get(&hello.node) else { return };
@@ -91,19 +91,19 @@ async fn record_witness(node: &Node, state: &ClusterState) {
 async fn write(node: &Node, about: &NodeName, command: Command) {
     let verb = command.verb();
     if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
-        tracing::info!(%problem, node = %about, "could not {verb}; it is tried again");
+        tracing::info!(%problem, node = %about, "could not {verb}; retrying");
     }
 }
 
 fn choose(node: &Node, standing: &Standing, state: &ClusterState) -> BTreeSet<NodeId> {
-    let is_there = |id: NodeId| {
+    let is_available = |id: NodeId| {
         node.is_up(id)
             && !node.leading.is_unreachable(id)
             && third_vote::is_answering(node, standing, state, id)
     };
     let members: Vec<Member> = state
         .members()
-        // A join that is never completed must not make three nodes of two.
+        // An incomplete join must not turn a two-node cluster into a three-node cluster.
         .filter(|(id, record)| {
             record.confirmed
                 || standing.voters.contains(id)
@@ -114,10 +114,10 @@ fn choose(node: &Node, standing: &Standing, state: &ClusterState) -> BTreeSet<No
             id,
             domain: state.spec.failure_domain(&record.name).cloned(),
             votes: standing.voters.contains(&id),
-            // A place needs no log.
-            ready: is_there(id) && (record.place.is_some() || standing.caught_up(id)),
-            // One that is about to stop gives its vote up first.
-            up: is_there(id) && !node.leading.is_leaving(id),
+            // A tiebreaker without a process has no log to catch up on.
+            ready: is_available(id) && (record.place.is_some() || standing.caught_up(id)),
+            // A node that is shutting down gives up its vote first.
+            up: is_available(id) && !node.leading.is_leaving(id),
             witness: state.witnesses.contains_key(&id),
         })
         .collect();
@@ -130,7 +130,7 @@ fn choose(node: &Node, standing: &Standing, state: &ClusterState) -> BTreeSet<No
 
 fn tiebreaker(state: &ClusterState) -> Tiebreaker {
     match state.vote_place() {
-        // A leader of protocol 2 would take the vote away again, even while the majority depends on it.
+        // A protocol 2 leader would remove the vote again, even while the majority depends on it.
         _ if !state.speaks(3) => Tiebreaker::PairOnly,
         Some((_, place)) if third_vote::fence_vote::is_fence(place) => Tiebreaker::PairOnly,
         Some(_) => Tiebreaker::Place,
@@ -147,8 +147,8 @@ fn raise_changes(node: &Node, before: &BTreeSet<NodeId>, after: &BTreeSet<NodeId
     }
 }
 
-fn note<E: std::fmt::Display>(what: &str, result: Result<(), E>) {
+fn note<E: std::fmt::Display>(action: &str, result: Result<(), E>) {
     if let Err(error) = result {
-        tracing::info!(%error, "{what} did not succeed; it is tried again");
+        tracing::info!(%error, "could not {action}; retrying");
     }
 }

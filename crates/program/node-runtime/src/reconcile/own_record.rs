@@ -1,4 +1,4 @@
-//! Every node's: the database says where this node serves, what it runs and which life it lives.
+//! On every node: keeps its endpoints, software version and incarnation current in the database.
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
@@ -8,13 +8,13 @@ use node_data::clock;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks.
+/// The interval at which the record is checked.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// After a write that was refused: what refused it will not change soon.
+/// The delay after a failed write, whose cause is unlikely to change soon.
 const REFUSED: Duration = Duration::from_secs(10);
 
-/// Keeps this node's own record, for ever.
+/// Reconciles this node's record. Never returns.
 pub(crate) async fn keep_own_record(node: Arc<Node>) {
     loop {
         clock::beat(LOOK).await;
@@ -30,13 +30,13 @@ pub(crate) async fn keep_own_record(node: Arc<Node>) {
         }
         let command = own_record(&node, id, state.spoken());
         if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
-            tracing::warn!(%problem, "this node's record could not be brought up to date");
+            tracing::warn!(%problem, "could not update this node's record");
             tokio::time::sleep(REFUSED).await;
         }
     }
 }
 
-/// Says what is true of this node, and that it speaks `protocol`.
+/// The command that updates this node's record, with `protocol` as its supported versions.
 pub(crate) fn own_record(node: &Node, id: NodeId, protocol: ProtocolRange) -> Command {
     Command::UpdateNode {
         node: id,

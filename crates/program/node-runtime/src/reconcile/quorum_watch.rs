@@ -1,4 +1,4 @@
-//! Raises events for quorum lost and regained, of a new leader, and of a start that leads nowhere.
+//! Logs events when quorum is lost or regained, when this node becomes the leader, and when it starts without quorum.
 
 use crate::node::{Node, quorum::Quorum};
 use crate::status;
@@ -7,21 +7,21 @@ use node_data::clock;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks.
+/// The interval at which the quorum is checked.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The state of the last events.
+/// The state that the latest events reported.
 #[derive(Default)]
 struct Reported {
-    /// Whether there was a quorum; absent until there was one, or its lack was reported.
+    /// Whether there was quorum; `None` until quorum was first reached or its absence was reported.
     has: Option<bool>,
-    /// Since when there has been none.
+    /// The time since which there has been no quorum.
     without_since: Option<Moment>,
-    /// The leader and its term.
+    /// The latest term in which this node was the leader.
     leads_in: Option<u64>,
 }
 
-/// Watches, for ever.
+/// Monitors the quorum. Never returns.
 pub(crate) async fn watch_quorum(node: Arc<Node>) {
     let mut reported = Reported::default();
     loop {
@@ -50,16 +50,16 @@ fn without(node: &Node, quorum: &Quorum, reported: &mut Reported) {
     let since = *reported.without_since.get_or_insert(now);
     let timers = node.timers();
     match reported.has {
-        // An election is not a loss: a leader that dies is replaced within this.
+        // An election is not a loss of quorum: a failed leader is replaced within this time.
         Some(true) if now.since(since) > timers.silence + timers.election_max => {
             reported.has = Some(false);
             let missing =
-                quorum.missing.iter().filter_map(|id| node.book.member(*id)).map(|m| m.name).collect();
+                quorum.missing.iter().filter_map(|id| node.book.member(*id)).map(|member| member.name).collect();
             let (votes, needed) = (quorum.present as u64, quorum.needed as u64);
             let obstacle = quorum.obstacle().map(str::to_owned);
             node.log.raise(events::QuorumLost { votes, needed, missing, obstacle });
         }
-        // Since this start there never was one: neither joined nor formed.
+        // There has been no quorum since the daemon started.
         None if now.since(since) > timers.silence + timers.leader_wait => {
             reported.has = Some(false);
             let (cause, next) = status::why_not(node);
@@ -80,6 +80,6 @@ fn leader(node: &Node, quorum: &Quorum, reported: &mut Reported) {
         let leader = node.name().clone();
         node.log.raise(events::LeaderChanged { leader, term: term.unwrap_or_default() });
     }
-    // A leader that cannot reach a majority for a moment is still the same leader afterwards.
+    // A leader that briefly loses its majority keeps its term, and is not reported again.
     reported.leads_in = term.or(reported.leads_in);
 }

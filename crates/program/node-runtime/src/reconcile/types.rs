@@ -1,9 +1,9 @@
-//! Every node's: a monitor for each library that the desired state registers, and the database says which
-//! types cannot be used here.
+//! On every node: runs a monitor for each registered plug-in library, and records in the database which resource types
+//! are unusable on this node.
 //!
-//! The planner of any node reads it there, also of nodes that are down. What is written is small, and is
-//! written only when it changes: of the types that are registered how they stand, of the others that the
-//! desired state uses those that cannot be used.
+//! The planner on any node reads these records, including those of nodes that are down. A record is small and is
+//! written only when it changes. It has the status of each registered type, and those of the other configured types
+//! that are unusable.
 
 use crate::node::Node;
 use crate::node::obstacle::Obstacle;
@@ -17,25 +17,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Between two looks, where nothing tells of a change.
+/// The poll interval in the absence of change notifications.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Between two looks at the agents that are used: their folders are read for it.
+/// The interval at which the configured agents are checked, which requires reading their directories.
 const LOOK_AT_AGENTS: Duration = Duration::from_secs(10);
 
-/// After a write. What breaks one plug-in often breaks several, within moments.
+/// The delay after a write. The failure of one plug-in is often followed by others, which are then written together.
 const COALESCE: Duration = Duration::from_millis(200);
 
-/// After a write that was refused: what refused it will not change soon.
+/// The delay after a failed write, whose cause is unlikely to change soon.
 const REFUSED: Duration = Duration::from_secs(10);
 
-/// A reason is for a line of `status`; all of it is in the event.
+/// Reasons are truncated for display in `status`; the event has the full text.
 const REASON_CHARS_MAX: usize = 500;
 
-/// So many types are told of. Who uses more of them that cannot be used has other troubles.
+/// The maximum number of types in the record, which bounds its size.
 const TYPES_MAX: usize = 1_000;
 
-/// Keeps the monitors of plug-ins, and this node's word on its types, for ever.
+/// Reconciles the plug-in monitors and this node's record of resource types. Never returns.
 pub(crate) async fn keep_types(node: Arc<Node>) {
     let mut changes = node.monitors.changes();
     let mut cache = TypeCache::default();
@@ -45,7 +45,7 @@ pub(crate) async fn keep_types(node: Arc<Node>) {
             // The sender lives as long as the node.
             _ = changes.changed() => {}
         }
-        // Without a database nobody knows what is registered, so all stays as it is.
+        // Without the database the registered types are unknown, so nothing is changed.
         if node.engine().is_none() {
             continue;
         }
@@ -53,8 +53,8 @@ pub(crate) async fn keep_types(node: Arc<Node>) {
         node.monitors.register(&state.spec.types);
         let Some((id, record)) = node.id().and_then(|id| Some((id, state.nodes.get(&id)?))) else { continue };
         let mut types = cache.types(&node, &state.spec).await;
-        // Of a library that is not looked at yet, what was last said of it holds: a node that has just started must
-        // not be given what it cannot run, for want of a word against it.
+        // Keep the previous status of a library that has not been checked yet, so that a node that has just started is
+        // not assigned a group that it cannot run.
         let earlier = record.types.iter().filter(|(kind, _)| state.spec.library(kind).is_some());
         for (kind, problem) in earlier {
             types.entry(kind.clone()).or_insert_with(|| problem.clone());
@@ -66,14 +66,14 @@ pub(crate) async fn keep_types(node: Arc<Node>) {
         match node.write(Actor::Node(node.name().clone()), command).await {
             Ok(_) => sleep(COALESCE).await,
             Err(problem) => {
-                tracing::warn!(%problem, "the state of the resource types could not be recorded");
+                tracing::warn!(%problem, "could not record the status of the resource types");
                 sleep(REFUSED).await;
             }
         }
     }
 }
 
-/// Whether the types that are not registered can be used: asked for now and then, and kept meanwhile.
+/// Caches the availability of the types that are not registered plug-ins.
 #[derive(Default)]
 struct TypeCache {
     used: BTreeSet<TypeName>,
@@ -82,11 +82,11 @@ struct TypeCache {
 }
 
 impl TypeCache {
-    /// How the types stand.
+    /// The status of each type: `None` if it is usable, otherwise the problem.
     async fn types(&mut self, node: &Node, spec: &ClusterSpec) -> BTreeMap<TypeName, Option<TypeProblem>> {
         let all = spec.groups.iter().flat_map(|group| &group.resources).map(|resource| &resource.kind);
         let used: BTreeSet<TypeName> = all.filter(|kind| spec.library(kind).is_none()).cloned().collect();
-        let fresh = self.asked.is_some_and(|asked| asked.elapsed() < LOOK_AT_AGENTS);
+        let fresh = self.asked.is_some_and(|checked_at| checked_at.elapsed() < LOOK_AT_AGENTS);
         if !fresh || used != self.used {
             self.others = node.monitors.unusable(&used).await;
             (self.used, self.asked) = (used, Some(Instant::now()));

@@ -1,8 +1,7 @@
-//! The picture of the cluster that monitors have.
+//! The view of the cluster that monitors provide to agents.
 //!
-//! An agent with roles asks which nodes there are, and what runs where as what. Disks are reserved with keys that are
-//! made of the cluster's id and the node's number. Every monitor has a picture of that, made of the database and of who
-//! is heard from.
+//! A promotable agent queries which nodes exist, and which instance runs where in which role. Disk reservation keys are
+//! derived from the cluster ID and the node ID. The view is built from the database and the heartbeat state.
 
 use crate::node::Node;
 use model::GroupName;
@@ -12,7 +11,7 @@ use resource_api::cluster::{AttributeKeeper, ClusterInstance, ClusterNode, Copie
 use resource_api::{Cluster, ResourceId, Role};
 use std::collections::BTreeMap;
 
-/// The cluster is otherwise: the database has changed, or a node has come or gone.
+/// Sends the current view to the monitors. Called when the database changes, or a node comes up or goes down.
 pub fn update_monitors(node: &Node) {
     let state = node.state();
     let mut nodes: Vec<ClusterNode> = state
@@ -24,7 +23,7 @@ pub fn update_monitors(node: &Node) {
             number: id.0,
         })
         .collect();
-    nodes.sort_by(|one, other| one.name.cmp(&other.name));
+    nodes.sort_by(|left, right| left.name.cmp(&right.name));
     let (instances, clones) = (instances(node, &state), clones(&state));
     let attributes = if state.speaks(2) { AttributeKeeper::Database } else { AttributeKeeper::Nobody };
     let reserves_disks = state.cluster.as_ref().map(|cluster| cluster.id).filter(|_| state.speaks(2));
@@ -32,25 +31,25 @@ pub fn update_monitors(node: &Node) {
     node.monitors.cluster(Cluster { nodes, quorate, instances, clones, attributes, reserves_disks });
 }
 
-/// Nobody but agents asks, and there may be a thousand groups without any.
+/// Whether a group has OCF agents. Only agents query the view, and there may be a thousand groups without any.
 fn has_agents(spec: &&GroupSpec) -> bool {
-    spec.resources.iter().any(|one| one.kind.as_str().starts_with("ocf:"))
+    spec.resources.iter().any(|resource| resource.kind.as_str().starts_with("ocf:"))
 }
 
-/// The groups with agents of which several copies run.
+/// The instance limits of the clones that have agents.
 fn clones(state: &ClusterState) -> BTreeMap<GroupName, Copies> {
     let all = state.spec.groups.iter().filter(has_agents).filter_map(|spec| {
         let clones = spec.policy.clones?;
         let possible = |name| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
-        let places = state.nodes.values().filter(|member| possible(&member.name)).count();
-        let places = u32::try_from(places).unwrap_or(u32::MAX);
-        let at_most = clones.max.map_or(places, |max| max.min(places));
+        let node_count = state.nodes.values().filter(|member| possible(&member.name)).count();
+        let node_count = u32::try_from(node_count).unwrap_or(u32::MAX);
+        let at_most = clones.max.map_or(node_count, |max| max.min(node_count));
         Some((spec.name.clone(), Copies { at_most, primaries: clones.primaries }))
     });
     all.collect()
 }
 
-/// The copies of groups that have agents.
+/// The instances of the groups that have agents.
 fn instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> {
     let mut all = Vec::new();
     for spec in state.spec.groups.iter().filter(has_agents) {
@@ -62,9 +61,9 @@ fn instances(node: &Node, state: &ClusterState) -> Vec<ClusterInstance> {
                 (true, false) => Role::Replica,
                 (true, true) => Role::Primary,
             };
-            all.extend(spec.resources.iter().map(|one| ClusterInstance {
-                id: ResourceId { group: spec.name.clone(), resource: one.name.clone() },
-                kind: one.kind.clone(),
+            all.extend(spec.resources.iter().map(|resource| ClusterInstance {
+                id: ResourceId { group: spec.name.clone(), resource: resource.name.clone() },
+                kind: resource.kind.clone(),
                 node: name.to_string(),
                 role,
             }));

@@ -31,7 +31,7 @@ mod tests {
             let state = serde_json::json!({"spec": {"groups": [{"name": "db", "resources": [resource]}]}});
             unsafe_gates(&serde_json::from_value(state).unwrap(), "n1")
         };
-        let [alarm] = &alarms("gate")[..] else { panic!("one alarm") };
+        let [alarm] = &alarms("gate")[..] else { panic!("expected exactly one alarm") };
         assert!(alarm.text.starts_with("db/vg: ") && alarm.text.ends_with("a fence device or a watchdog"));
         assert!(alarms("process").is_empty());
     }

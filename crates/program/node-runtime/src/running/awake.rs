@@ -1,18 +1,18 @@
-//! While something of the cluster is open here, this machine is asked not to sleep.
+//! Inhibits system sleep while groups are open on this node.
 //!
-//! A machine that is suspended is lost to its cluster: its groups are taken over, and it stops them when it wakes. That
-//! is safe, and nobody wants it. logind keeps a machine awake for whoever holds an inhibitor lock; `systemd-inhibit`
-//! holds one as long as the program that it runs, here one that waits for the end of a pipe which only this daemon
-//! has. So the lock ends with the daemon, however that ends.
+//! A suspended machine is lost to the cluster: its groups fail over, and it stops them when it resumes. That is safe,
+//! but undesirable. logind blocks sleep while an inhibitor lock is held. `systemd-inhibit` holds one while its child
+//! runs, and the child here waits for EOF on a pipe that only this daemon has open. The lock is therefore released
+//! however the daemon exits.
 //!
-//! Where there is no logind, nothing is asked, and nobody is alarmed.
+//! Without logind, sleep is not inhibited and no alarm is raised.
 
 use crate::node::Node;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// After so long an inhibitor is asked for again that ended by itself: logind was restarted, or is not there.
+/// The delay before restarting an inhibitor that has exited, because logind was restarted or is not running.
 const AGAIN: Duration = Duration::from_secs(60);
 
 const PROGRAM: &str = "systemd-inhibit";
@@ -20,31 +20,31 @@ const ARGUMENTS: [&str; 5] = [
     "--what=sleep",
     "--mode=block",
     "--who=Steadfast",
-    "--why=Groups of the cluster run on this node; `steadfast node drain` moves them away",
+    "--why=Cluster groups are running on this node; move them with `steadfast node drain`",
     "cat",
 ];
 
-/// Holds the lock while something is open, for ever.
+/// Holds the inhibitor lock while any group is open. Never returns.
 pub async fn inhibit_sleep(node: Arc<Node>) {
     let mut changes = node.running.changes.subscribe();
     loop {
         while node.running.is_empty() {
             let _ = changes.changed().await;
         }
-        let held = match hold() {
-            Ok(held) => held,
+        let inhibitor = match hold() {
+            Ok(inhibitor) => inhibitor,
             Err(error) => {
-                tracing::debug!(%error, "this machine is not asked to stay awake: there is no {PROGRAM}");
+                tracing::debug!(%error, "cannot inhibit sleep: could not run {PROGRAM}");
                 return std::future::pending().await;
             }
         };
-        let ended = release(held, async {
+        let exited_early = release(inhibitor, async {
             while !node.running.is_empty() {
                 let _ = changes.changed().await;
             }
         });
-        if ended.await {
-            tracing::debug!("{PROGRAM} has ended by itself");
+        if exited_early.await {
+            tracing::debug!("{PROGRAM} exited unexpectedly");
             tokio::time::sleep(AGAIN).await;
         }
     }
@@ -55,17 +55,17 @@ fn hold() -> std::io::Result<Child> {
     Command::new(PROGRAM).args(ARGUMENTS).stdin(Stdio::piped()).stdout(null()).stderr(null()).spawn()
 }
 
-/// Ends it when it is `over`; whether it had ended by itself before.
-async fn release(mut held: Child, over: impl Future<Output = ()>) -> bool {
-    let pipe = held.stdin.take();
-    let mut waiting = tokio::task::spawn_blocking(move || held.wait());
-    let by_itself = tokio::select! {
+/// Stops the inhibitor when `idle` completes. Returns `true` if the inhibitor exited before that.
+async fn release(mut inhibitor: Child, idle: impl Future<Output = ()>) -> bool {
+    let pipe = inhibitor.stdin.take();
+    let mut waiting = tokio::task::spawn_blocking(move || inhibitor.wait());
+    let exited_early = tokio::select! {
         _ = &mut waiting => true,
-        () = over => false,
+        () = idle => false,
     };
     drop(pipe);
-    if !by_itself {
+    if !exited_early {
         let _ = waiting.await;
     }
-    by_itself
+    exited_early
 }

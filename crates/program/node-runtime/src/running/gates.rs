@@ -1,7 +1,7 @@
-//! The lease gate of this node, if the machine permits one.
+//! The lease gate of this node, if the machine supports one.
 //!
-//! Where it does not, everything here does nothing: the groups fall back to the bound of their processes, and
-//! the database says so ([`Gates::means`]), which is what a successor goes by.
+//! Without a gate, all gate operations are no-ops, and the groups fall back to the takeover bound of their processes.
+//! The database records this ([`Gates::capabilities`]), and a successor derives its takeover delay from that record.
 
 use super::keeper::Kept;
 use super::lifetimes::Lifetimes;
@@ -19,27 +19,27 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The gate, or why there is none.
+/// The lease gate, or the reasons why there is none.
 pub struct Gates {
     node: String,
     gate: Option<Gate>,
-    /// Why there is none, or what it does not cover.
+    /// The reason why there is no gate, or the interfaces that it does not cover.
     uncovered: Vec<String>,
     /// The process that holds the gate while there is no daemon.
     kept: Kept,
-    /// Where the processes of a resource are.
+    /// The directory of the resources' cgroups.
     cgroups: Option<PathBuf>,
-    /// The services of systemd, if they can be gated.
+    /// The systemd services, if they can be gated.
     units: Option<Units>,
-    /// This machine is a virtual one.
+    /// This machine is a virtual machine.
     guest: bool,
     lifetimes: Lifetimes,
-    /// The storage that programs here can write to, as far as it was looked at.
+    /// The storage that programs on this node can write to, as of the latest scan.
     storage: Option<StorageReach>,
 }
 
 impl Gates {
-    /// The gates of a node with this local socket.
+    /// Creates the state for a node with this local socket. The gate is not installed yet.
     pub fn new(node: &str, socket: &Path) -> Self {
         Self {
             node: node.to_owned(),
@@ -54,58 +54,58 @@ impl Gates {
         }
     }
 
-    /// The lifetimes of addresses, beneath the gate.
+    /// The kernel lifetimes of the virtual IPs.
     pub fn lifetimes(&self) -> &Lifetimes {
         &self.lifetimes
     }
 
-    /// Where the cgroups of resources are, if there are any.
-    pub fn put_cgroups(&mut self, folder: Option<PathBuf>, run_dir: &Path) {
-        self.units = folder.as_deref().and_then(|cgroup| Units::find(cgroup, run_dir));
-        self.cgroups = folder;
+    /// Sets the directory of the resources' cgroups, if cgroups are available.
+    pub fn put_cgroups(&mut self, dir: Option<PathBuf>, run_dir: &Path) {
+        self.units = dir.as_deref().and_then(|cgroup| Units::find(cgroup, run_dir));
+        self.cgroups = dir;
     }
 
-    /// Opens the gate, or takes over the one that stands.
+    /// Installs the gate, or adopts the one that a previous daemon left.
     pub fn open(&mut self) {
         let held = self.kept.find();
         match Gate::open_or_adopt(&self.node, Choice::Best, held) {
             Ok((gate, coverage)) => {
                 let uncovered = coverage.uncovered.into_iter();
-                self.uncovered = uncovered.map(|one| format!("{}: {}", one.interface, one.why)).collect();
+                self.uncovered = uncovered.map(|gap| format!("{}: {}", gap.interface, gap.why)).collect();
                 self.kept.is_for(&gate);
                 self.gate = Some(gate);
             }
             Err(error) => {
-                tracing::warn!(%error, "there is no lease gate on this node");
+                tracing::warn!(%error, "the lease gate is not available on this node");
                 self.uncovered = vec![error.to_string()];
             }
         }
     }
 
-    /// The problems for which other nodes must not rely on the gate, in sentences.
+    /// The reasons why other nodes must not rely on the gate.
     fn problems(&self) -> Vec<String> {
         self.uncovered.iter().cloned().chain(self.kept.problem()).collect()
     }
 
     /// A handle that finds interfaces without the gate, if there is a gate.
     fn looker(&self) -> Option<Looker> {
-        let looker = self.gate.as_ref()?.looker();
-        looker.inspect_err(|error| tracing::warn!(%error, "it cannot be seen where the gate is missing")).ok()
+        let scanner = self.gate.as_ref()?.looker();
+        scanner.inspect_err(|error| tracing::warn!(%error, "cannot scan for ungated interfaces")).ok()
     }
 
-    /// The gate is put where a look has found that it is missing; what cannot be covered.
-    fn covered(&mut self, look: Result<Look, GateError>) -> Vec<String> {
+    /// Attaches the gate where a scan found it missing. Returns the remaining problems.
+    fn covered(&mut self, scan: Result<Look, GateError>) -> Vec<String> {
         let Some(gate) = &mut self.gate else { return self.problems() };
-        self.uncovered = match look.and_then(|look| gate.covered(look)) {
+        self.uncovered = match scan.and_then(|scan| gate.covered(scan)) {
             Ok(coverage) => {
-                coverage.uncovered.into_iter().map(|one| format!("{}: {}", one.interface, one.why)).collect()
+                coverage.uncovered.into_iter().map(|gap| format!("{}: {}", gap.interface, gap.why)).collect()
             }
             Err(error) => vec![error.to_string()],
         };
         self.problems()
     }
 
-    /// The gate, and who keeps it.
+    /// The gate and the state of its keeper process.
     pub(super) fn keeping(&mut self) -> (Option<&Gate>, &mut Kept) {
         (self.gate.as_ref(), &mut self.kept)
     }
@@ -123,20 +123,20 @@ impl Gates {
             }),
             guest: self.guest,
             cgroup_gate: kind == Some(Kind::Bpf) && self.cgroups.is_some(),
-            watchdog: None, // is no gate, and told by `watchdog`
+            watchdog: None, // filled in by the caller from the `watchdog` module
             storage: self.storage.clone(),
             units: units.map(|units| units.covered.clone()),
             socket_units: units.map(|units| units.socket_activated.clone()).unwrap_or_default(),
         }
     }
 
-    /// Opens gates: sessions of an earlier generation are ended first. What was `found` running goes on as it
-    /// was, where its gate has not closed since.
+    /// Opens the gates of `targets` until the deadline, after resetting the connections of earlier generations. If the
+    /// group was `found` running, addresses whose gates are still open keep their connections.
     pub fn open_for(&mut self, targets: &[Target], until: Moment, found: bool) -> Result<(), String> {
-        let stands = if found { self.open_addresses() } else { Vec::new() };
+        let still_open = if found { self.open_addresses() } else { Vec::new() };
         for target in targets {
             if let Target::Address(address) = target
-                && !stands.contains(address)
+                && !still_open.contains(address)
             {
                 self.shut(target, *address).map_err(|error| error.to_string())?;
             }
@@ -151,11 +151,11 @@ impl Gates {
         Ok(())
     }
 
-    /// Closes the gate of an address, and ends its sessions.
+    /// Closes the gate of an address, and destroys its sockets.
     fn shut(&mut self, target: &Target, address: IpAddr) -> Result<(), GateError> {
         self.set(target, 0)?;
         if let Err(error) = lease_gate::destroy_sockets(address) {
-            tracing::warn!(%error, %address, "sessions of an earlier owner may be left");
+            tracing::warn!(%error, %address, "could not close the connections of a previous owner");
         }
         Ok(())
     }
@@ -163,17 +163,17 @@ impl Gates {
     /// The addresses whose gates are open now.
     fn open_addresses(&mut self) -> Vec<IpAddr> {
         let now = lease_gate::boot_now_ns();
-        let standing = self.gate.as_mut().and_then(|gate| gate.standing().ok()).unwrap_or_default();
-        let open = standing.into_iter().filter(|one| one.deadline_boot_ns > now);
-        open.map(|one| one.address).collect()
+        let entries = self.gate.as_mut().and_then(|gate| gate.standing().ok()).unwrap_or_default();
+        let open = entries.into_iter().filter(|entry| entry.deadline_boot_ns > now);
+        open.map(|entry| entry.address).collect()
     }
 
-    /// Moves deadlines on; the kernel itself takes away what is `up` at the same time.
+    /// Extends the gate deadlines, and the kernel lifetimes of the addresses in `up`, to `until`.
     pub fn renew(&mut self, targets: &[Target], up: &[IpAddr], until: Moment) {
         for target in targets {
             if let Err(error) = self.renew_one(target, until) {
-                // It closes by itself, and the group is stopped and started anew.
-                tracing::warn!(%error, ?target, "a gate cannot be renewed");
+                // The gate closes at its old deadline, and the group is then restarted.
+                tracing::warn!(%error, ?target, "could not renew a gate");
             }
         }
         self.lifetimes.extend(up, until);
@@ -181,8 +181,8 @@ impl Gates {
 
     fn renew_one(&mut self, target: &Target, until: Moment) -> Result<(), GateError> {
         match self.set(target, deadline(until)) {
-            // It had timed out just before (its time is rounded down). The lease goes on, so nobody else has
-            // had the address; one that has ended opens nothing.
+            // The gate expired just before (its timeout is rounded down). The lease is still valid, so no other node
+            // has had the address. With an expired lease, the deadline is in the past and opens nothing.
             Err(GateError::Expired { address }) => {
                 self.shut(target, address)?;
                 self.set(target, deadline(until))
@@ -191,16 +191,16 @@ impl Gates {
         }
     }
 
-    /// Closes gates at once.
+    /// Closes gates immediately.
     pub fn close(&mut self, targets: &[Target]) {
         for target in targets {
             if let Err(error) = self.set(target, 0) {
-                tracing::warn!(%error, ?target, "a gate cannot be closed; it closes at its deadline");
+                tracing::warn!(%error, ?target, "could not close a gate; it closes at its deadline");
             }
         }
     }
 
-    /// Takes gates away: nothing that they were in front of is here any more.
+    /// Removes gates whose addresses or processes no longer exist on this node.
     pub fn remove(&mut self, targets: &[Target]) {
         for target in targets {
             let path = self.path(target);
@@ -217,7 +217,7 @@ impl Gates {
                 (Target::Processes(_) | Target::Unit(_), None) => Ok(()),
             };
             if let Err(error) = removed {
-                tracing::warn!(%error, ?target, "a gate cannot be taken away");
+                tracing::warn!(%error, ?target, "could not remove a gate");
             }
         }
     }
@@ -236,14 +236,14 @@ impl Gates {
         if let (Target::Unit(id), Some(units)) = (target, &mut self.units)
             && let Some(adopted) = units.adopted(id)
         {
-            // Without this gate the service runs on, and the database shows that it is not covered.
+            // If this fails, the service keeps running, and the database shows that it is not covered.
             adopted.is_gated = gate.set_cgroup(&adopted.cgroup, deadline_ns).is_ok();
         }
-        // The gate of nftables is in front of addresses alone.
+        // The nftables gate covers only addresses.
         match (target, path.filter(|_| gate.kind() == Kind::Bpf)) {
             (Target::Address(address), _) => gate.set(*address, deadline_ns),
             (Target::Processes(_) | Target::Unit(_), Some(path)) => {
-                // Its processes are started in it, so it has to be there before them.
+                // The cgroup must exist and be gated before processes are started in it.
                 let _ = std::fs::create_dir_all(&path);
                 gate.set_cgroup(&path, deadline_ns)
             }
@@ -252,16 +252,16 @@ impl Gates {
     }
 }
 
-/// Between two looks at whether all interfaces are covered.
+/// The interval at which the gate's coverage is checked.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// And while the database does not say yet what guards this node, which keeps groups from it.
+/// The interval while the database has outdated capabilities for this node, which can keep groups from starting.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Covers new interfaces, and keeps the database told of what guards this node, for ever.
+/// Attaches the gate to new interfaces, and keeps this node's capabilities current in the database. Never returns.
 pub async fn maintain(node: Arc<Node>) {
-    let mut told = Vec::new();
-    let mut looker = None;
+    let mut reported = Vec::new();
+    let mut scanner = None;
     let mut storage = StorageWatch::default();
     if node.running.means().guest {
         let limit = node.timers().in_flight;
@@ -271,64 +271,64 @@ pub async fn maintain(node: Arc<Node>) {
     }
     loop {
         super::keeper::see_to_it(&node).await;
-        let problems = cover(&node, &mut looker).await;
-        if problems != told {
+        let problems = cover(&node, &mut scanner).await;
+        if problems != reported {
             for problem in &problems {
-                tracing::warn!(problem, "the lease gate does not cover everything");
+                tracing::warn!(problem, "the lease gate's coverage is incomplete");
             }
-            told = problems;
+            reported = problems;
         }
         storage.look(&node).await;
         let services = super::with(&node, |runner| runner.services_online());
         if let Some(units) = &mut node.running.lock().gates.units {
             units.scan(services.unwrap_or_default());
         }
-        let pause = if report(&node).await { LOOK } else { LOOK_AGAIN };
+        let interval = if report(&node).await { LOOK } else { LOOK_AGAIN };
         tokio::select! {
-            () = clock::beat(pause) => {}
+            () = clock::beat(interval) => {}
             () = super::keeper::ended(&node) => {}
         }
     }
 }
 
-/// Covers what is not covered; what cannot be.
-async fn cover(node: &Node, kept: &mut Option<Looker>) -> Vec<String> {
-    let looker = kept.take().or_else(|| node.running.lock().gates.looker());
-    if let Some(mut looker) = looker
-        // It waits for a lock of the kernel.
-        && let Ok((look, looker)) = tokio::task::spawn_blocking(move || (looker.look(), looker)).await
+/// Attaches the gate to the interfaces that lack it. Returns the remaining problems.
+async fn cover(node: &Node, cached: &mut Option<Looker>) -> Vec<String> {
+    let scanner = cached.take().or_else(|| node.running.lock().gates.looker());
+    if let Some(mut scanner) = scanner
+        // The scan blocks on a kernel lock.
+        && let Ok((scan, scanner)) = tokio::task::spawn_blocking(move || (scanner.look(), scanner)).await
     {
-        *kept = Some(looker);
-        return node.running.lock().gates.covered(look);
+        *cached = Some(scanner);
+        return node.running.lock().gates.covered(scan);
     }
     node.running.lock().gates.problems()
 }
 
-/// The storage of this node, as it was seen and told last.
+/// The storage of this node, as last scanned and reported.
 #[derive(Default)]
 struct StorageWatch {
     storage: Storage,
     /// The disks that this daemon has seen.
     disks: BTreeSet<String>,
-    /// The shared storage that was told of.
+    /// The shared storage that was last reported in an event.
     told: Option<String>,
 }
 
 impl StorageWatch {
-    /// Looks for changes, and tells of storage that other machines have too, if that is new.
+    /// Rescans the storage, and logs an event if storage shared with other machines is newly detected.
     async fn look(&mut self, node: &Node) {
         let mut storage = std::mem::take(&mut self.storage);
-        let look = scheduling::run_ordinary(move || {
+        let scan = scheduling::run_ordinary(move || {
             storage.look();
             storage
         });
-        let Ok(storage) = look.await else { return };
+        let Ok(storage) = scan.await else { return };
         let state = node.state();
         let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
         let others: Vec<&StorageReach> =
             others.filter_map(|(_, other)| other.means.storage.as_ref()).collect();
         let is_elsewhere =
-            |disk: &str| others.iter().any(|it| it.used.contains(disk) || it.unused.contains(disk));
+            |disk: &str| others.iter().any(|other| other.used.contains(disk) || other.unused.contains(disk));
         let reach = storage.reach().cloned();
         let reach = reach.map(|reach| with_lost_disks(reach, &mut self.disks, is_elsewhere));
         node.running.lock().gates.storage = reach;
@@ -345,16 +345,16 @@ impl StorageWatch {
     }
 }
 
-/// The daemon stops in order. If nothing is gated any more, nothing has to be kept for the next one.
+/// Stops the keeper during a graceful shutdown, unless gates remain that must be held for the next daemon.
 pub fn dismiss_keeper(node: &Node) {
     let gates = &mut node.running.lock().gates;
-    let nothing = gates.gate.as_mut().is_none_or(|gate| gate.standing().is_ok_and(|all| all.is_empty()));
-    if nothing {
+    let is_unused = gates.gate.as_mut().is_none_or(|gate| gate.standing().is_ok_and(|all| all.is_empty()));
+    if is_unused {
         gates.kept.dismiss_for_good();
     }
 }
 
-/// Sees to it that the database says what guards this node; whether it does.
+/// Writes this node's capabilities to the database if they differ. Returns whether the database already matched.
 pub(super) async fn report(node: &Arc<Node>) -> bool {
     let (Some(id), state, mut means) = (node.id(), node.state(), node.running.means()) else { return false };
     if !state.speaks(2) {
@@ -369,12 +369,12 @@ pub(super) async fn report(node: &Arc<Node>) -> bool {
         return true;
     }
     let actor = Actor::Node(node.name().clone());
-    // Without a majority it is tried again at the next look.
+    // A failed write, for example without quorum, is retried at the next poll.
     let _ = node.write(actor, Command::ReportMeans { node: id, means }).await;
     false
 }
 
-/// Whether this node has what the database says that it has.
+/// Whether this node has at least the protection that the database records for it.
 pub(super) fn keeps_its_word(node: &Node, id: NodeId, state: &ClusterState) -> bool {
     let means = node.running.means();
     state.nodes.get(&id).is_none_or(|member| !member.means.promise_more_than(&means))

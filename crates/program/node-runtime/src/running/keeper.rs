@@ -1,15 +1,17 @@
-//! The process that holds the gate of nftables while there is no daemon, so that `nft flush ruleset` does not open it.
+//! The keeper process, which holds the nftables gate while no daemon is running, so that `nft flush ruleset` cannot
+//! open it.
 //!
-//! A gate of nftables counts only as long as a keeper lives ([`lease_gate::Keeper`]): without one the database says
-//! that this node has no gate ([`super::gates::Gates::means`]), and what rests on it is taken over only when
-//! somebody confirms that the node is down.
+//! An nftables gate counts only while a keeper is running ([`lease_gate::Keeper`]). Without one, the database records
+//! that this node has no gate ([`super::gates::Gates::capabilities`]), and groups that depend on the gate are taken
+//! over only after an administrator confirms that the node is down.
 //!
-//! **A keeper that ends is replaced at once.** Nothing is lost with it alone, because the daemon holds the socket
-//! as well, and so the groups go on. Where another one cannot be started, the database is told. It is told
-//! within the lease, or there is no majority, and the lease ends and stops the groups anyway; until it has been
-//! told, nothing is opened here ([`execution::Runner::keeps_its_word`]). What is not covered is the end of both,
-//! keeper and daemon, before that: then a flush opens what has not timed out, and a stalled node's address may
-//! be had twice until its lifetime in the kernel is over.
+//! **A keeper that exits is replaced immediately.** Losing only the keeper is harmless, because the daemon holds the
+//! socket too, so the groups keep running. If a new keeper cannot be started, that is written to the database. Either
+//! the write commits within the lease, or there is no quorum and the lease expires, which stops the groups anyway.
+//! Until it commits, no group is opened on this node ([`execution::Runner::set_protection_matches_record`]).
+//!
+//! Not covered: both the keeper and the daemon exit before that write. A flush then opens the gates that have not timed
+//! out, and the address of a stalled node may be active on two nodes until its kernel lifetime expires.
 
 use crate::node::Node;
 use lease_gate::{Gate, GateError, Keeper};
@@ -21,31 +23,31 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-/// The state of that process.
+/// The state of the keeper process.
 pub(super) struct Kept {
-    /// Where a keeper hands out what it holds.
+    /// The socket on which a keeper passes the gate's file descriptor to a new daemon.
     path: PathBuf,
     keeper: Option<Keeper>,
-    /// Why the gate does not count, if that is for want of a keeper.
+    /// The reason why the gate does not count, if it is related to the keeper.
     problem: Option<String>,
-    /// Nothing has to be kept any more: the daemon stops.
+    /// The daemon is shutting down, and no keeper is needed any more.
     over: bool,
 }
 
 impl Kept {
-    /// Beside the local socket: whoever has several nodes on one machine gave each its own.
+    /// Puts the keeper's socket next to the local socket, whose path is unique even with several nodes on one machine.
     pub(super) fn beside(socket: &Path) -> Self {
         Self { path: socket.with_extension("gate"), keeper: None, problem: None, over: false }
     }
 
-    /// The keeper of a former daemon, if there is one, and what it keeps.
+    /// Adopts the keeper of a previous daemon, if there is one, and returns the file descriptor that it holds.
     pub(super) fn find(&mut self) -> Option<OwnedFd> {
         let (keeper, held) = Keeper::find(&self.path)?;
         self.keeper = Some(keeper);
         Some(held)
     }
 
-    /// It is this gate that is kept from now on.
+    /// Sets the gate that is to be held, and stops a keeper that is of no use for that gate.
     pub(super) fn is_for(&mut self, gate: &Gate) {
         self.problem = match gate.held() {
             Ok(None) => {
@@ -54,10 +56,10 @@ impl Kept {
             }
             Ok(Some(_)) if gate.is_flushable() => {
                 self.dismiss();
-                Some("`nft flush ruleset` opens it on this kernel; 6.9 and later keep it".to_owned())
+                Some("`nft flush ruleset` can open the gate on this kernel; use Linux 6.9+".to_owned())
             }
             Ok(Some(_)) if self.keeper.is_some() => None,
-            Ok(Some(_)) => Some("the keeper of its table is being started".to_owned()),
+            Ok(Some(_)) => Some("the keeper process for the nftables table is starting".to_owned()),
             Err(error) => Some(error.to_string()),
         };
     }
@@ -72,38 +74,38 @@ impl Kept {
         }
     }
 
-    /// Nothing has to be kept any more, for the rest of this daemon.
+    /// Stops the keeper, and prevents this daemon from starting another.
     pub(super) fn dismiss_for_good(&mut self) {
         self.over = true;
         self.dismiss();
     }
 
-    /// The gate that a new keeper has to hold, where one is needed and none lives.
+    /// The file descriptor for a new keeper, if a keeper is needed and none is running.
     fn wanted(&self, gate: &Gate) -> Result<Option<OwnedFd>, GateError> {
-        let lives = self.keeper.as_ref().is_some_and(|keeper| !keeper.has_ended());
-        if lives || self.over || gate.is_flushable() { Ok(None) } else { gate.held() }
+        let is_running = self.keeper.as_ref().is_some_and(|keeper| !keeper.has_ended());
+        if is_running || self.over || gate.is_flushable() { Ok(None) } else { gate.held() }
     }
 
-    /// Notes that a keeper was started, or could not be.
+    /// Records the result of starting a keeper.
     fn put(&mut self, started: io::Result<Keeper>) {
         self.problem = None;
         self.keeper = started
             .inspect_err(|error| {
-                self.problem = Some(format!("the keeper of its table cannot be started: {error}"));
+                self.problem = Some(format!("cannot start the nftables keeper process: {error}"));
             })
             .ok();
     }
 }
 
-/// Sees to it that a keeper lives, where one is needed.
+/// Starts a keeper if one is needed and none is running.
 pub(super) async fn see_to_it(node: &Arc<Node>) {
-    let (path, wanted) = {
+    let (path, needed_fd) = {
         let mut running = node.running.lock();
-        let (gate, kept) = running.gates.keeping();
+        let (gate, state) = running.gates.keeping();
         let Some(gate) = gate else { return };
-        (kept.path.clone(), kept.wanted(gate))
+        (state.path.clone(), state.wanted(gate))
     };
-    let started = match wanted {
+    let started = match needed_fd {
         Ok(None) => return,
         Ok(Some(socket)) => tokio::task::spawn_blocking(move || start(&path, socket))
             .await
@@ -111,33 +113,33 @@ pub(super) async fn see_to_it(node: &Arc<Node>) {
         Err(error) => Err(io::Error::other(error)),
     };
     let mut running = node.running.lock();
-    let (_, kept) = running.gates.keeping();
-    kept.put(started);
-    if kept.over {
-        kept.dismiss();
+    let (_, state) = running.gates.keeping();
+    state.put(started);
+    if state.over {
+        state.dismiss();
     }
 }
 
-/// This very program, also after its file was replaced.
+/// Starts a keeper from `/proc/self/exe`, which is the running binary even if its file has been replaced.
 fn start(path: &Path, socket: OwnedFd) -> io::Result<Keeper> {
     let mut program = Command::new("/proc/self/exe");
     program.arg0("steadfast").arg("gate-keeper").arg(path).process_group(0).current_dir("/");
-    // The variables of the service manager are for the daemon alone.
+    // The service manager's variables are meant only for the daemon.
     for variable in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID"] {
         program.env_remove(variable);
     }
     Keeper::start(program, path, socket)
 }
 
-/// Returns as soon as the keeper has ended; never, where there is none.
+/// Waits until the keeper exits. Never returns if there is no keeper.
 pub(super) async fn ended(node: &Arc<Node>) {
     let notice = {
         let mut running = node.running.lock();
-        let (_, kept) = running.gates.keeping();
-        kept.keeper.as_ref().and_then(|keeper| keeper.end_notice().and_then(waited_for).ok())
+        let (_, state) = running.gates.keeping();
+        state.keeper.as_ref().and_then(|keeper| keeper.end_notice().and_then(waited_for).ok())
     };
     match notice {
-        // It says nothing, so what can be read is its end.
+        // The keeper never writes to this socket, so it becomes readable only at EOF.
         Some(notice) => {
             let _ = notice.readable().await;
         }

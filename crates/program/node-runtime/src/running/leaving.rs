@@ -1,12 +1,11 @@
-//! The daemon is asked to stop: what runs here leaves first.
+//! Moves or stops this node's groups when the daemon shuts down.
 //!
-//! It tells the leader that it leaves, and is from then on like a node that is drained; what can run
-//! elsewhere moves there, in order, with the gentle stops that a move has. Where nothing comes of that (no
-//! majority, nowhere to go, or it takes too long) the rest is stopped here: nobody must find it running
-//! without anybody who looks after it.
+//! The node reports to the leader that it is leaving, and is then treated like a draining node: groups that can run
+//! elsewhere are stopped gracefully and moved. If that is not possible (no quorum, no other node, or a timeout), the
+//! remaining groups are stopped locally, so that none keeps running unmonitored.
 //!
 //! Groups in maintenance mode neither move nor stop. They keep running for a [`RestartGrace`], in which the next daemon
-//! takes them over.
+//! adopts them.
 
 use super::{now, watchdog, with};
 use crate::node::Node;
@@ -20,14 +19,14 @@ use std::time::Duration;
 use store::engine::Standing;
 use tokio::time::{Instant, timeout};
 
-/// How long a service manager is asked to wait, and so how long leaving may take: a database may need a
-/// minute to stop in order.
+/// The time allowed for moving the groups, for which the service manager is asked to wait. A database may need a minute
+/// to shut down gracefully.
 pub const LEAVE: Duration = Duration::from_secs(75);
 
 /// How long the leader may take to change the voters.
 const VOTE: Duration = Duration::from_secs(10);
 
-/// Without a majority nothing moves; then it is only stopped.
+/// The time allowed for stopping the groups that did not move, for example because there is no quorum.
 const STOP: Duration = Duration::from_secs(60);
 
 /// The time in which the restart grace period must be recorded and applied here.
@@ -76,7 +75,7 @@ pub async fn leave(node: &Arc<Node>) -> Left {
     }
 }
 
-/// Gives these copies a restart grace period, and returns those that have it. The error is the reason why none has.
+/// Gives these groups a restart grace period, and returns those that received it. An error means that none did.
 async fn leave_running(node: &Arc<Node>, copies: &Copies) -> Result<Copies, String> {
     if is_system_stopping().await {
         return Err("the machine is shutting down".to_owned());
@@ -84,14 +83,14 @@ async fn leave_running(node: &Arc<Node>, copies: &Copies) -> Result<Copies, Stri
     let requested = now().boot;
     let recorded = timeout(GRACE_REQUEST_TIMEOUT, record_grace(node, copies)).await;
     recorded.map_err(|_| {
-        format!("the cluster did not record the grace period within {GRACE_REQUEST_TIMEOUT:?}")
+        format!("the grace period was not recorded within {}", model::HumanDuration(GRACE_REQUEST_TIMEOUT))
     })??;
     let running = with(node, |runner| runner.extend_for_restart(now(), requested)).unwrap_or_default();
     if running.is_empty() {
         return Err("the lease of this node has expired".to_owned());
     }
     node.monitors.detach().await?;
-    // If the kernel does not take them in time, the addresses expire early, which is safe.
+    // If the lifetimes are not set in time, the addresses expire early, which is safe.
     let _ = timeout(GRACE_REQUEST_TIMEOUT, node.running.lifetimes().flush()).await;
     // A group that could not be stopped still needs the watchdog.
     if is_empty_except(node, &running) {
@@ -103,9 +102,9 @@ async fn leave_running(node: &Arc<Node>, copies: &Copies) -> Result<Copies, Stri
 /// Writes the grace period, and waits until the runner has applied it.
 async fn record_grace(node: &Arc<Node>, copies: &Copies) -> Result<(), String> {
     let (id, incarnation) = (node.member_id().map_err(|problem| problem.to_string())?, node.incarnation());
-    // The database accepts it only from the daemon that it knows, and this one may have just started.
+    // The database accepts the command only from the recorded incarnation, and this daemon may have just started.
     while node.state().speaks(3)
-        && node.state().nodes.get(&id).is_some_and(|it| it.incarnation != Some(incarnation))
+        && node.state().nodes.get(&id).is_some_and(|record| record.incarnation != Some(incarnation))
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -136,10 +135,10 @@ fn is_empty_except(node: &Node, kept: &Copies) -> bool {
     node.running.lock().runner.as_ref().is_none_or(|runner| runner.is_empty_except(kept))
 }
 
-/// Waits until a condition holds, or until the time is up.
+/// Waits until a condition holds or the timeout expires.
 async fn wait_until(node: &Node, limit: Duration, holds: impl Fn() -> bool) {
-    let (mut changes, until) = (node.running.changes.subscribe(), Instant::now() + limit);
-    while !holds() && Instant::now() < until {
+    let (mut changes, deadline) = (node.running.changes.subscribe(), Instant::now() + limit);
+    while !holds() && Instant::now() < deadline {
         let _ = timeout(POLL_INTERVAL, changes.changed()).await;
     }
 }
@@ -148,16 +147,16 @@ fn names(copies: &Copies) -> String {
     copies.keys().map(GroupName::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// Of two nodes: waits until the change that takes this node's vote is committed. The other node then needs nobody while
-/// this one is away, not even a third vote. If that takes too long, this node ends all the same.
+/// In a two-node cluster, waits until the removal of this node's vote is committed. The other node then has quorum on
+/// its own, even without a tiebreaker. After a timeout, the shutdown continues anyway.
 pub async fn give_up_vote(node: &Node) {
-    let shares_vote = |it: Standing| it.changing || (it.voters.len() > 1 && it.voters.contains(&it.node));
+    let shares_vote = |raft: Standing| raft.changing || (raft.voters.len() > 1 && raft.voters.contains(&raft.node));
     let votes = || node.standing().is_some_and(shares_vote);
-    let until = Instant::now() + VOTE;
+    let deadline = Instant::now() + VOTE;
     let is_pair = || node.state().nodes.len() == 2 && node.state().speaks(2);
-    // A leader that has just handed over knows its successor in a moment, so it is no matter who leads now.
+    // The loop does not require a known leader: after a transfer, this node learns of its successor shortly.
     while is_pair() && votes() && node.quorum().in_reach() && !everything_stays(node) {
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

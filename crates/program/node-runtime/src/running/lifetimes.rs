@@ -1,8 +1,8 @@
-//! Beneath the gate: clustered addresses have a lifetime in the kernel, which is kept up while there is a lease.
+//! Kernel lifetimes of virtual IPs, a second protection behind the gate. They are extended while the lease is valid.
 //!
-//! Changing an address waits for the kernel's lock of its network configuration (RTNL), which others hold for
-//! seconds now and then. So it is done apart from everything that has deadlines, and what has not been done
-//! when there is a later deadline is done once.
+//! Changing an address needs the kernel's network configuration lock (RTNL), which other processes occasionally hold
+//! for seconds. The updates therefore run apart from all work that has deadlines, and pending updates of an address
+//! are coalesced into the latest.
 
 use crate::node::Node;
 use model::Moment;
@@ -20,14 +20,14 @@ pub struct Lifetimes(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     more: Notify,
-    /// How many passes are over.
+    /// The number of completed update passes.
     passes: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     wanted: BTreeMap<IpAddr, Moment>,
-    /// Some of it is being told to the kernel.
+    /// A pass is writing lifetimes to the kernel.
     busy: bool,
 }
 
@@ -36,7 +36,7 @@ impl Lifetimes {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The kernel may keep these until then.
+    /// Queues an extension of the addresses' lifetimes to `until`.
     pub(super) fn extend(&self, addresses: &[IpAddr], until: Moment) {
         if !addresses.is_empty() {
             self.lock().wanted.extend(addresses.iter().map(|address| (*address, until)));
@@ -44,9 +44,9 @@ impl Lifetimes {
         }
     }
 
-    /// Something is about to be taken away. Nothing that was wanted before is done any more when the answer
-    /// has been waited for: to keep an address that has just gone would bring it back, on a node that has given
-    /// it up. What stays is kept again with the next renewal.
+    /// Discards the queued extensions before a resource is stopped. Once the returned future completes, no earlier
+    /// extension is still in progress. Extending a just-removed address would add it again, on a node that has
+    /// released it. The remaining addresses are extended by the next renewal.
     pub(super) fn cancel_extensions(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut state = self.lock();
         state.wanted.clear();
@@ -59,7 +59,7 @@ impl Lifetimes {
         }
     }
 
-    /// Waits until the kernel has the lifetimes that are wanted now.
+    /// Waits until the currently queued extensions have been written to the kernel.
     pub(super) async fn flush(&self) {
         let mut passes = self.0.passes.subscribe();
         let pending = {
@@ -87,18 +87,18 @@ impl Lifetimes {
     }
 }
 
-/// Tells the kernel, for ever.
+/// Writes queued extensions to the kernel. Never returns.
 pub async fn keep_up(node: Arc<Node>) {
     let lifetimes = node.running.lifetimes();
     drop(node);
     loop {
         lifetimes.0.more.notified().await;
         let pass = lifetimes.clone();
-        let told = tokio::task::spawn_blocking(move || {
+        let result = tokio::task::spawn_blocking(move || {
             set_lifetimes(&pass.take());
             pass.taken();
         });
-        if told.await.is_err() {
+        if result.await.is_err() {
             lifetimes.taken();
         }
     }
@@ -107,10 +107,10 @@ pub async fn keep_up(node: Arc<Node>) {
 /// Sets the lifetimes of addresses in the kernel.
 fn set_lifetimes(wanted: &BTreeMap<IpAddr, Moment>) {
     for (address, until) in wanted {
-        let left = until.since(clock::moment());
-        if !left.is_zero() {
-            // Where it is not up yet, or another's, there is nothing to keep.
-            let _ = lease_gate::set_lifetime(*address, left);
+        let remaining = until.since(clock::moment());
+        if !remaining.is_zero() {
+            // Failure is expected if the address is not configured yet, or was not added by the cluster.
+            let _ = lease_gate::set_lifetime(*address, remaining);
         }
     }
 }

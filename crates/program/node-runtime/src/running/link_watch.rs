@@ -1,4 +1,4 @@
-//! Tells the runner which network interfaces are down, so that a standby notices an address that it could not start.
+//! Reports down network interfaces to the runner, so that a standby detects a virtual IP that it could not start.
 
 use super::with;
 use crate::node::Node;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Never returns.
+/// Polls the state of the interfaces. Never returns.
 pub async fn watch_links(node: Arc<Node>) {
     loop {
         clock::beat(POLL_INTERVAL).await;

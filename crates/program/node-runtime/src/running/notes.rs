@@ -1,18 +1,17 @@
-//! What agents note for the whole cluster: scores, attributes, and where their resource must not run.
+//! Notes: the scores, attributes and bans that agents publish to the whole cluster.
 //!
-//! | What | Where it is kept |
+//! | Note | Storage |
 //! |---|---|
-//! | scores, attributes of nodes until they restart (`-l reboot`) | by all nodes; of its own node in a file for this boot |
-//! | attributes of nodes that outlive that (`-l forever`) | the same, and the database |
-//! | attributes of the whole cluster (`--type crm_config`) | the database |
+//! | scores, transient node attributes (`-l reboot`) | memory of all nodes; a per-boot file on the node concerned |
+//! | permanent node attributes (`-l forever`) | memory of all nodes, and the database |
+//! | cluster attributes (`--type crm_config`) | the database |
 //!
-//! A note is told to all other nodes at once. Two nodes that see each other again exchange what is about themselves, and
-//! an agent of a clone is not started before this node has heard all others: `rabbitmq-cluster` deletes its data if no
-//! other node has noted that it runs.
+//! A note is sent to all other nodes immediately. Two nodes that regain contact exchange the notes about themselves.
+//! The agent of a clone is not started until this node has fetched the notes of all other nodes that are up, because
+//! `rabbitmq-cluster` deletes its data if no other node has published that it is running.
 //!
-//! That its resource must not run on a node (`crm_resource --ban`; agents of databases say so of data that they must
-//! not start from) is, in our words, a start that failed there: it is recorded as one, so everything that is said of
-//! failures holds of it, and an administrator takes it back with `resource clear`.
+//! A ban (`crm_resource --ban`, used by database agents when a node's data must not be started) is recorded as a failed
+//! start on that node. All rules for failures apply to it, and an administrator removes it with `resource clear`.
 
 use super::{with, write_down};
 use crate::node::Node;
@@ -28,37 +27,37 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long another node may take to hear a note.
+/// The timeout for sending notes to another node.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// How long the database may take to take an attribute of the cluster. Its agent waits a little longer; one that came
-/// later would name a primary that has been given up since.
+/// The timeout for writing a cluster attribute; the agent waits slightly longer. A later write could name a primary
+/// that has been abandoned in the meantime.
 const WRITE: Duration = Duration::from_secs(6);
 
-/// The recorded reason where an agent says that its resource must not run.
-const BANNED: &str = "its agent says that it must not run here";
+/// The failure reason that is recorded for a ban.
+const BANNED: &str = "the resource agent banned the resource from this node";
 
-/// How often a note is told to a node that does not answer. One that is back later is told everything.
+/// The number of attempts to send a note. A node that returns later receives all notes in an exchange.
 const TRIES: u32 = 3;
 
-/// What is noted about a node, as it says itself.
+/// The notes about one node, as reported by that node.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct OwnNotes {
-    /// Its name.
+    /// The name of the node.
     pub node: NodeName,
-    /// What agents noted about it.
+    /// The notes that agents have published about the node.
     pub notes: Vec<Note>,
 }
 
-/// The attributes in the database, as this node's agents were told them: by node (none: the cluster) and name.
+/// The database attributes as last sent to the local monitors, by node (`None` for the cluster) and name.
 pub(super) type KeptAttributes = BTreeMap<(Option<NodeName>, String), String>;
 
-/// Keeps a note of an agent on this node, and sends it to all others.
+/// Handles a note from a local agent, and sends it to all other nodes.
 pub(crate) fn share(node: &Arc<Node>, note: &Note) {
     match note {
         Note::ClusterAttribute { name, value } => return write_for_cluster(node, name, value),
-        Note::Attribute { node: whose, name, value, lasting: true } => keep(node, whose, name, value),
-        Note::Ban { id, node: whose, on } => banned(node, id, whose, *on),
+        Note::Attribute { node: target, name, value, lasting: true } => keep(node, target, name, value),
+        Note::Ban { id, node: target, on } => banned(node, id, target, *on),
         Note::Score { .. } | Note::Attribute { .. } => {}
     }
     follow(node, note);
@@ -67,13 +66,13 @@ pub(crate) fn share(node: &Arc<Node>, note: &Note) {
     }
 }
 
-/// Keeps a note of an agent on another node.
+/// Handles a note from an agent on another node.
 pub fn take(node: &Arc<Node>, note: &Note) {
     node.monitors.note(note);
     follow(node, note);
 }
 
-/// Does what follows from a note here.
+/// Applies the local effects of a note.
 fn follow(node: &Arc<Node>, note: &Note) {
     if note.node() == Some(node.name().as_str()) {
         if let Note::Score { id, score, .. } = note {
@@ -81,13 +80,13 @@ fn follow(node: &Arc<Node>, note: &Note) {
         }
         save(node);
     }
-    // Rules ask for attributes.
+    // Placement rules can depend on attributes.
     if matches!(note, Note::Attribute { .. }) {
         node.leading.plan_again();
     }
 }
 
-/// Writes an attribute of the cluster, now or not at all.
+/// Writes a cluster attribute. The write is abandoned after a timeout.
 fn write_for_cluster(node: &Arc<Node>, name: &str, value: &Option<String>) {
     let command = Command::SetAttribute { node: None, name: name.to_owned(), value: value.clone() };
     let (node, name) = (node.clone(), name.to_owned());
@@ -96,24 +95,24 @@ fn write_for_cluster(node: &Arc<Node>, name: &str, value: &Option<String>) {
         match tokio::time::timeout(WRITE, written).await {
             Ok(Ok(written)) => node.catch_up(written.revision).await,
             Ok(Err(why)) => {
-                tracing::warn!(name, why = why.message, "an attribute of the cluster was not written");
+                tracing::warn!(name, why = why.message, "could not write a cluster attribute");
             }
-            Err(_) => tracing::warn!(name, "an attribute of the cluster was not written in time"),
+            Err(_) => tracing::warn!(name, "timed out writing a cluster attribute"),
         }
     });
 }
 
-/// Writes an attribute of a node that outlives its restarts, as soon as there is a majority.
-fn keep(node: &Arc<Node>, whose: &str, name: &str, value: &Option<String>) {
+/// Writes a permanent node attribute, retrying until there is quorum.
+fn keep(node: &Arc<Node>, target: &str, name: &str, value: &Option<String>) {
     let state = node.state();
-    let member = state.nodes.iter().find(|(_, member)| member.name.as_str() == whose);
+    let member = state.nodes.iter().find(|(_, member)| member.name.as_str() == target);
     if let Some((id, _)) = member.filter(|_| state.speaks(2)) {
         let command = Command::SetAttribute { node: Some(*id), name: name.to_owned(), value: value.clone() };
         write_down(node, clock::wall(), command, |_| {});
     }
 }
 
-/// Tells the agents of this node the attributes that are otherwise in the database than before.
+/// Sends the database attributes that have changed to the local monitors.
 pub(super) fn follow_database(node: &Node, state: &ClusterState) {
     let of_cluster = state.attributes.iter().map(|(name, value)| ((None, name.clone()), value.clone()));
     let of_nodes = state.nodes.values().flat_map(|member| {
@@ -127,75 +126,75 @@ pub(super) fn follow_database(node: &Node, state: &ClusterState) {
     }
     let gone = inner.attributes.keys().filter(|key| !now.contains_key(key)).map(|key| (key, None));
     let changed = now.iter().filter(|(key, value)| inner.attributes.get(key) != Some(value));
-    for ((whose, name), value) in gone.chain(changed.map(|(key, value)| (key, Some(value.clone())))) {
+    for ((target, name), value) in gone.chain(changed.map(|(key, value)| (key, Some(value.clone())))) {
         let name = name.clone();
-        node.monitors.note(&match whose {
+        node.monitors.note(&match target {
             None => Note::ClusterAttribute { name, value },
-            Some(whose) => Note::Attribute { node: whose.to_string(), name, value, lasting: true },
+            Some(target) => Note::Attribute { node: target.to_string(), name, value, lasting: true },
         });
     }
     inner.attributes = now;
 }
 
-/// A resource must not run on a node, or may again.
-fn banned(node: &Arc<Node>, id: &ResourceId, whose: &str, on: bool) {
+/// Records or clears a ban of a resource on a node.
+fn banned(node: &Arc<Node>, id: &ResourceId, target: &str, on: bool) {
     let state = node.state();
-    let Some(whose) = state.nodes.iter().find(|(_, member)| member.name.as_str() == whose) else { return };
-    let (group, resource, whose) = (id.group.clone(), id.resource.clone(), *whose.0);
+    let Some(target) = state.nodes.iter().find(|(_, member)| member.name.as_str() == target) else { return };
+    let (group, resource, target) = (id.group.clone(), id.resource.clone(), *target.0);
     let command = match on {
         true => {
-            Command::RecordFailure { group, resource, node: whose, at_start: true, reason: BANNED.to_owned() }
+            Command::RecordFailure { group, resource, node: target, at_start: true, reason: BANNED.to_owned() }
         }
-        false => Command::ClearFailures { group, resource: Some(resource), node: Some(whose) },
+        false => Command::ClearFailures { group, resource: Some(resource), node: Some(target) },
     };
     write_down(node, clock::wall(), command, |_| {});
 }
 
-/// The notes about this node, without those that the database tells.
+/// The notes about this node, except those that are replicated through the database.
 #[must_use]
 pub fn own(node: &Node) -> OwnNotes {
     let here = node.name();
     let in_database = node.state().speaks(2);
-    let told = |note: &Note| {
+    let is_shared = |note: &Note| {
         let is_stored = in_database && matches!(note, Note::Attribute { lasting: true, .. });
         note.node() == Some(here.as_str()) && !is_stored
     };
-    OwnNotes { node: here.clone(), notes: node.monitors.notes().into_iter().filter(told).collect() }
+    OwnNotes { node: here.clone(), notes: node.monitors.notes().into_iter().filter(is_shared).collect() }
 }
 
-/// Takes what another node says of itself, in the place of what was noted about it before.
-pub fn take_own(node: &Arc<Node>, id: NodeId, told: &OwnNotes) {
-    let said: Vec<_> = told.notes.iter().map(Note::about).collect();
+/// Replaces the notes about another node with those that it has reported.
+pub fn take_own(node: &Arc<Node>, id: NodeId, reported: &OwnNotes) {
+    let subjects: Vec<_> = reported.notes.iter().map(Note::about).collect();
     let outdated = node.monitors.notes().into_iter().filter(|note| {
-        note.is_passing() && note.node() == Some(told.node.as_str()) && !said.contains(&note.about())
+        note.is_passing() && note.node() == Some(reported.node.as_str()) && !subjects.contains(&note.about())
     });
     outdated.for_each(|note| take(node, &note.removed()));
-    told.notes.iter().for_each(|note| take(node, note));
+    reported.notes.iter().for_each(|note| take(node, note));
     node.running.lock().heard.insert(id);
 }
 
-/// A node is there again: each hears what is about the other.
-pub fn exchange(node: &Arc<Node>, whom: NodeId) {
+/// Exchanges notes in the background with a node that has come up.
+pub fn exchange(node: &Arc<Node>, peer: NodeId) {
     let node = node.clone();
-    tokio::spawn(async move { exchange_now(&node, whom).await });
+    tokio::spawn(async move { exchange_now(&node, peer).await });
 }
 
-/// A node is gone. When it is back, it may have started anew.
-pub fn gone(node: &Node, whom: NodeId) {
-    node.running.lock().heard.remove(&whom);
+/// Marks the notes of a node that went down as outdated, because it may restart before it returns.
+pub fn gone(node: &Node, peer: NodeId) {
+    node.running.lock().heard.remove(&peer);
 }
 
-async fn exchange_now(node: &Arc<Node>, whom: NodeId) {
+async fn exchange_now(node: &Arc<Node>, peer: NodeId) {
     for _ in 0..TRIES {
-        if let Ok(told) = node.call_json::<OwnNotes>(whom, paths::NOTES, &own(node), LIMIT).await {
-            return take_own(node, whom, &told);
+        if let Ok(reported) = node.call_json::<OwnNotes>(peer, paths::NOTES, &own(node), LIMIT).await {
+            return take_own(node, peer, &reported);
         }
     }
-    // One of the first release takes them one by one, and tells its own by itself.
-    own(node).notes.into_iter().for_each(|note| send(node, whom, note));
+    // A node of the first release accepts only single notes, and sends its own unprompted.
+    own(node).notes.into_iter().for_each(|note| send(node, peer, note));
 }
 
-/// Waits until this node has heard what is noted about all others that are up.
+/// Exchanges notes with all nodes that are up and whose notes have not been received yet.
 pub(super) async fn hear_all(node: &Arc<Node>) {
     let heard = node.running.lock().heard.clone();
     let missing =
@@ -203,11 +202,11 @@ pub(super) async fn hear_all(node: &Arc<Node>) {
     futures::future::join_all(missing.map(|other| exchange_now(node, other.id))).await;
 }
 
-fn send(node: &Arc<Node>, whom: NodeId, note: Note) {
+fn send(node: &Arc<Node>, peer: NodeId, note: Note) {
     let node = node.clone();
     tokio::spawn(async move {
         for _ in 0..TRIES {
-            if node.call_json::<()>(whom, paths::NOTE, &note, LIMIT).await.is_ok() {
+            if node.call_json::<()>(peer, paths::NOTE, &note, LIMIT).await.is_ok() {
                 return;
             }
         }
@@ -218,7 +217,7 @@ fn file(node: &Node) -> std::path::PathBuf {
     node.monitors.run_dir().join("notes.json")
 }
 
-/// Writes the notes about this node down, for the next life of this daemon.
+/// Saves the transient notes about this node for the next incarnation of the daemon.
 fn save(node: &Node) {
     let notes: Vec<Note> = own(node).notes.into_iter().filter(Note::is_passing).collect();
     let written = || -> io::Result<()> {
@@ -227,20 +226,20 @@ fn save(node: &Node) {
         fs::rename(&new, file(node))
     };
     if let Err(error) = written() {
-        tracing::warn!(%error, "the notes of agents could not be written down");
+        tracing::warn!(%error, "could not save the scores and attributes of agents");
     }
 }
 
-/// Takes up what was noted about this node in earlier lives of this daemon since the machine booted.
+/// Restores the notes that earlier incarnations have saved since the machine booted.
 pub(super) fn restore(node: &Node) {
     let Ok(content) = fs::read(file(node)) else { return };
     match serde_json::from_slice::<Vec<Note>>(&content) {
         Ok(notes) => notes.iter().for_each(|note| node.monitors.note(note)),
-        Err(error) => tracing::warn!(%error, "the notes of agents are unreadable"),
+        Err(error) => tracing::warn!(%error, "could not parse the saved scores and attributes of agents"),
     }
 }
 
-/// The score of a resource here, as an earlier life of this daemon had it.
+/// The promotion score of a resource on this node, which may have been restored from an earlier incarnation.
 pub(super) fn score(node: &Node, id: &ResourceId) -> Option<i64> {
     own(node).notes.into_iter().find_map(|note| match note {
         Note::Score { id: of, score, .. } if of == *id => score,

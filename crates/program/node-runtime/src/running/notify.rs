@@ -1,18 +1,17 @@
-//! Copies of a service hear of each other, as OCF's `notify` has it.
+//! OCF `notify` actions between the instances of a clone.
 //!
-//! A replica of a database may have to do something when another copy becomes the primary, or is it no more.
-//! Where the agent has `notify`:
+//! A database replica may have to act when another instance is promoted or demoted. If the agent supports `notify`:
 //!
-//! * before a copy is promoted or demoted, all copies that run are told, and waited for, each for as long as its
-//!   agent asks for, at most [`PATIENCE`];
-//! * after a copy was promoted, demoted, started or stopped, all that run are told, and nobody waits.
+//! * Before a promotion or demotion, all running instances are notified. The action waits for each of them for the
+//!   agent's `notify` timeout, but at most [`NOTIFY_TIMEOUT`].
+//! * After a promotion, demotion, start or stop, all running instances are notified, and nothing waits for them.
 //!
-//! Nothing waits before a start or a stop: a stop may be all that keeps two copies from having effects. What an
-//! agent answers changes nothing. And each action of a copy is told how the others are: the lists that Pacemaker
-//! gives, by its names, with a space for an empty one.
+//! Nothing waits before a start or a stop, because a stop may be all that keeps two instances from being active. The
+//! result of a notification is ignored. Each action also receives the state of the other instances, in Pacemaker's
+//! variables and with a space for an empty list.
 //!
-//! What is known of the others is the database's word and who is heard from. A node that is lost tells nobody
-//! that its copies have ended; agents that have to know look at the cluster (`crm_mon`) with their next look.
+//! That state comes from the database and the heartbeats. No notification is sent for the instances of a lost node;
+//! agents that need to know query the cluster (`crm_mon`) in their next monitor action.
 
 use super::notes;
 use crate::node::Node;
@@ -28,32 +27,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long any copy is waited for at most: a promotion that waits for one that hangs is an outage.
+/// The maximum wait for any instance. A promotion that waits for a hung instance prolongs an outage.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// How long a promotion waits for a copy that is just starting. After the loss of a primary, each second is an outage.
+/// The maximum time that a promotion waits for a starting instance. After the loss of a primary, it is downtime.
 const START: Duration = Duration::from_secs(5);
 
-/// Between two looks at whether a node that is waited for is still there.
+/// The interval at which an awaited node or a starting instance is checked.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Something that happens to a copy.
+/// A notification about an action on one instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Happens {
-    /// To which resource.
+    /// The resource.
     pub id: ResourceId,
-    /// On which node.
+    /// The node of the instance.
     pub node: NodeName,
-    /// The missing thing, in a sentence.
+    /// The action.
     pub verb: Verb,
-    /// It is over; otherwise it is about to begin.
+    /// `true` after the action (`post`), `false` before it (`pre`).
     pub done: bool,
-    /// Whoever is told has the database as of then first.
+    /// The revision that the recipient must have applied before it handles the notification.
     #[serde(default)]
     pub revision: Revision,
 }
 
-/// Asks a monitor for something, and tells the copies of what has roles.
+/// Calls a monitor. For the agent of a clone, also notifies the instances before and after the action.
 pub(super) async fn call(
     node: &Arc<Node>,
     id: &ResourceId,
@@ -62,7 +61,7 @@ pub(super) async fn call(
     mut arguments: BTreeMap<String, String>,
 ) -> Outcome {
     let began = Instant::now();
-    let happens = |done| {
+    let notice = |done| {
         let revision = node.state().revision;
         Happens { id: id.clone(), node: node.name().clone(), verb, done, revision }
     };
@@ -73,84 +72,84 @@ pub(super) async fn call(
     if verb == Verb::Online {
         notes::hear_all(node).await;
     }
-    arguments.extend(lists(node, &state, &happens(false)));
+    arguments.extend(lists(node, &state, &notice(false)));
     drop(state);
     if matches!(verb, Verb::Promote | Verb::Demote) {
-        notify_all(node, happens(false), within.min(PATIENCE)).await;
+        notify_all(node, notice(false), within.min(PATIENCE)).await;
     }
     let left = within.saturating_sub(began.elapsed());
     let outcome = node.monitors.call(id, verb, left, arguments).await;
     if outcome.is_good() {
-        let (node, happens) = (node.clone(), happens(true));
-        tokio::spawn(async move { notify_all(&node, happens, PATIENCE).await });
+        let (node, notice) = (node.clone(), notice(true));
+        tokio::spawn(async move { notify_all(&node, notice, PATIENCE).await });
     }
     outcome
 }
 
-/// Notifies the copies on all nodes that are up, this one too; waits until all have answered.
-async fn notify_all(node: &Arc<Node>, happens: Happens, limit: Duration) {
-    let Some(kind) = kind(&node.state(), &happens.id) else { return };
-    if !node.monitors.describe(&kind).await.is_ok_and(|said| said.verbs.contains_key(&Verb::Notify)) {
+/// Notifies the instances on all nodes that are up, including this one, and waits for all responses.
+async fn notify_all(node: &Arc<Node>, notice: Happens, timeout: Duration) {
+    let Some(kind) = kind(&node.state(), &notice.id) else { return };
+    if !node.monitors.describe(&kind).await.is_ok_and(|description| description.verbs.contains_key(&Verb::Notify)) {
         return;
     }
     let up = node.others().into_iter().filter(|other| node.is_up(other.id));
-    let others = futures::future::join_all(up.map(|other| notify_node(node, other.id, &happens, limit)));
-    tokio::join!(others, notify_here(node, happens.clone(), limit));
+    let others = futures::future::join_all(up.map(|other| notify_node(node, other.id, &notice, timeout)));
+    tokio::join!(others, notify_here(node, notice.clone(), timeout));
 }
 
-/// A node that falls silent meanwhile is not waited for any longer.
-async fn notify_node(node: &Node, whom: NodeId, happens: &Happens, limit: Duration) {
+/// Notifies the instance on another node. Stops waiting if that node goes down.
+async fn notify_node(node: &Node, peer: NodeId, notice: &Happens, timeout: Duration) {
     let is_gone = async {
-        while node.is_up(whom) {
+        while node.is_up(peer) {
             clock::beat(LOOK).await;
         }
     };
     tokio::select! {
-        answer = node.call_json::<()>(whom, paths::NOTIFY, happens, limit) => {
-            if let Err(why) = answer {
-                tracing::debug!(?happens, %why, "not told");
+        response = node.call_json::<()>(peer, paths::NOTIFY, notice, timeout) => {
+            if let Err(why) = response {
+                tracing::debug!(?notice, %why, "notification not delivered");
             }
         }
-        () = is_gone => tracing::debug!(?happens, "not told: the node is gone"),
+        () = is_gone => tracing::debug!(?notice, "notification not delivered: the node is down"),
     }
 }
 
-/// Notifies the copy on this node, if it runs, of what happens to another.
-pub async fn notify_here(node: &Arc<Node>, happens: Happens, limit: Duration) {
-    let id = &happens.id;
+/// Notifies the instance on this node, if it is running.
+pub async fn notify_here(node: &Arc<Node>, notice: Happens, timeout: Duration) {
+    let id = &notice.id;
     let state = node.state();
     let Some(kind) = kind(&state, id) else { return };
-    // One that is just starting hears of a promotion once it runs: agents wait for what all copies say of themselves.
-    let until = Instant::now() + limit.min(START);
-    let is_awaited = happens.verb == Verb::Promote && !happens.done;
-    while is_awaited && state_here(node, id) == Some(State::Starting) && Instant::now() < until {
+    // A starting instance is notified of a promotion once it runs, because agents wait for all instances' attributes.
+    let deadline = Instant::now() + timeout.min(START);
+    let is_awaited = notice.verb == Verb::Promote && !notice.done;
+    while is_awaited && state_here(node, id) == Some(State::Starting) && Instant::now() < deadline {
         clock::beat(LOOK).await;
     }
     if !state_here(node, id).is_some_and(State::serves) {
         return;
     }
-    let Ok(said) = node.monitors.describe(&kind).await else { return };
-    let Some(wanted) = said.verbs.get(&Verb::Notify) else { return };
-    let within = wanted.map_or(limit, |ms| Duration::from_millis(ms).min(limit));
-    let arguments = lists(node, &state, &happens);
+    let Ok(description) = node.monitors.describe(&kind).await else { return };
+    let Some(agent_timeout) = description.verbs.get(&Verb::Notify) else { return };
+    let within = agent_timeout.map_or(timeout, |ms| Duration::from_millis(ms).min(timeout));
+    let arguments = lists(node, &state, &notice);
     let outcome = node.monitors.call(id, Verb::Notify, within, arguments).await;
-    tracing::debug!(?happens, %outcome, "told");
+    tracing::debug!(?notice, %outcome, "notification delivered");
 }
 
-/// How the copy on this node is.
+/// The state of the instance on this node.
 fn state_here(node: &Node, id: &ResourceId) -> Option<State> {
     let report = node.running.report(0)?;
     Some(report.groups.get(&id.group)?.resources.get(&id.resource)?.state)
 }
 
-/// The type of a resource whose copies hear of each other: an agent.
+/// The type of a resource, if it is an OCF agent in a clone. Only those receive notifications.
 fn kind(state: &ClusterState, id: &ResourceId) -> Option<TypeName> {
     let group = state.spec.group(&id.group).filter(|group| group.policy.clones.is_some())?;
-    let one = group.resources.iter().find(|one| one.name == id.resource)?;
-    one.kind.as_str().starts_with("ocf:").then(|| one.kind.clone())
+    let resource = group.resources.iter().find(|resource| resource.name == id.resource)?;
+    resource.kind.as_str().starts_with("ocf:").then(|| resource.kind.clone())
 }
 
-/// The name that agents have for a verb; none, if other copies are not notified of it.
+/// The OCF action for a verb; `None` if the verb causes no notification.
 fn action(verb: Verb) -> Option<&'static str> {
     match verb {
         Verb::Online => Some("start"),
@@ -161,19 +160,19 @@ fn action(verb: Verb) -> Option<&'static str> {
     }
 }
 
-/// How all copies are, as an agent finds it.
-fn lists(node: &Node, state: &ClusterState, happens: &Happens) -> BTreeMap<String, String> {
-    let Some(group) = state.spec.group(&happens.id.group) else { return BTreeMap::new() };
-    let (primaries, replicas) = copies(node, state, group, happens);
-    variables(happens, &primaries, &replicas)
+/// The `notify_*` variables that describe all instances to an agent.
+fn lists(node: &Node, state: &ClusterState, notice: &Happens) -> BTreeMap<String, String> {
+    let Some(group) = state.spec.group(&notice.id.group) else { return BTreeMap::new() };
+    let (primaries, replicas) = copies(node, state, group, notice);
+    variables(notice, &primaries, &replicas)
 }
 
-/// The names of the nodes with a primary, and of those with a replica, before it happens.
+/// The nodes with a primary and the nodes with a replica, before the action.
 fn copies(
     node: &Node,
     state: &ClusterState,
     group: &GroupSpec,
-    happens: &Happens,
+    notice: &Happens,
 ) -> (Vec<String>, Vec<String>) {
     let mut lists = (Vec::new(), Vec::new());
     let record = state.groups.get(&group.name);
@@ -181,12 +180,12 @@ fn copies(
         let Some(member) = state.nodes.get(id).filter(|_| node.is_up(*id) || node.id() == Some(*id)) else {
             continue;
         };
-        let is_it = member.name == happens.node;
-        let was_primary = match happens.verb {
-            Verb::Promote if is_it => false,
-            Verb::Demote if is_it => true,
-            // A copy that is being started is not there yet.
-            Verb::Online if is_it => continue,
+        let is_subject = member.name == notice.node;
+        let was_primary = match notice.verb {
+            Verb::Promote if is_subject => false,
+            Verb::Demote if is_subject => true,
+            // An instance that is being started is not active yet.
+            Verb::Online if is_subject => continue,
             _ => copy.primary,
         };
         let list = if was_primary { &mut lists.0 } else { &mut lists.1 };
@@ -195,33 +194,33 @@ fn copies(
     lists
 }
 
-fn variables(happens: &Happens, primaries: &[String], replicas: &[String]) -> BTreeMap<String, String> {
+fn variables(notice: &Happens, primaries: &[String], replicas: &[String]) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     let mut put = |name: &str, value: String| {
         let value = if value.is_empty() { " ".to_owned() } else { value };
         all.insert(format!("notify_{name}"), value);
     };
-    let name = happens.id.agent_name();
+    let name = notice.id.agent_name();
     let active: Vec<String> = primaries.iter().chain(replicas).cloned().collect();
-    let whom = [
+    let role_lists = [
         ("active", &active[..]),
         ("promoted", primaries),
         ("master", primaries),
         ("unpromoted", replicas),
         ("slave", replicas),
     ];
-    for (list, nodes) in whom {
+    for (list, nodes) in role_lists {
         put(&format!("{list}_uname"), nodes.join(" "));
         put(&format!("{list}_resource"), vec![name.as_str(); nodes.len()].join(" "));
     }
     for verb in [Verb::Online, Verb::Offline, Verb::Promote, Verb::Demote] {
         let Some(word) = action(verb) else { continue };
-        let is_it = verb == happens.verb;
-        put(&format!("{word}_uname"), if is_it { happens.node.to_string() } else { String::new() });
-        put(&format!("{word}_resource"), if is_it { name.clone() } else { String::new() });
+        let is_subject = verb == notice.verb;
+        put(&format!("{word}_uname"), if is_subject { notice.node.to_string() } else { String::new() });
+        put(&format!("{word}_resource"), if is_subject { name.clone() } else { String::new() });
     }
-    put("type", if happens.done { "post" } else { "pre" }.to_owned());
-    put("operation", action(happens.verb).unwrap_or_default().to_owned());
+    put("type", if notice.done { "post" } else { "pre" }.to_owned());
+    put("operation", action(notice.verb).unwrap_or_default().to_owned());
     all
 }
 
@@ -232,14 +231,14 @@ mod tests {
     #[test]
     fn an_agent_finds_pacemakers_lists_with_a_space_for_what_is_empty() {
         let id = ResourceId { group: "db".parse().unwrap(), resource: "data".parse().unwrap() };
-        let happens = Happens {
+        let notice = Happens {
             id,
             node: "n2".parse().unwrap(),
             verb: Verb::Promote,
             done: false,
             revision: Revision(0),
         };
-        let all = variables(&happens, &[], &["n1".to_owned(), "n2".to_owned()]);
+        let all = variables(&notice, &[], &["n1".to_owned(), "n2".to_owned()]);
         let is = |name: &str, value: &str| assert_eq!(all[&format!("notify_{name}")], value, "{name}");
         is("type", "pre");
         is("operation", "promote");

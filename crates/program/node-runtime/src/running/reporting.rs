@@ -16,11 +16,11 @@ pub async fn run(node: Arc<Node>) {
         let (leader, number) = (node.leader(), *changes.borrow_and_update());
         match reporter.poll(clock::moment(), leader, number, |since| node.running.report(since)) {
             Some(OutgoingReport { attempt, leader, report }) => {
-                let answer = tokio::select! {
-                    answer = send_report(&node, leader, report) => answer,
+                let response = tokio::select! {
+                    response = send_report(&node, leader, report) => response,
                     () = leader_changed(&node, Some(leader)) => None,
                 };
-                reporter.finished(clock::moment(), attempt, answer);
+                reporter.finished(clock::moment(), attempt, response);
             }
             None => tokio::select! {
                 _ = changes.changed() => {}
@@ -41,6 +41,6 @@ async fn send_report(node: &Node, leader: NodeId, report: Report) -> Option<Sequ
     if Some(leader) == node.id() {
         return Some(node.leading.receive_report(report));
     }
-    let answer = node.call_json(leader, paths::REPORT, &report, REPORT_TIMEOUT).await;
-    answer.inspect_err(|error| tracing::debug!(%error, "the leader did not take a report")).ok()
+    let response = node.call_json(leader, paths::REPORT, &report, REPORT_TIMEOUT).await;
+    response.inspect_err(|error| tracing::debug!(%error, "could not send a report to the leader")).ok()
 }

@@ -1,7 +1,7 @@
-//! The parameters with which resources were started: a file each, in a folder that belongs to this boot.
+//! Saves the start parameters of resources, one file per resource, in a directory that does not survive a reboot.
 //!
-//! A note that cannot be written costs nothing while this daemon lives. Its successor then looks for the resource with
-//! the parameters of the file, as if it had been started with those.
+//! A failed write is harmless while this daemon runs. The next daemon then probes the resource with the parameters of
+//! the current cluster configuration, as if it had been started with those.
 
 use crate::node::Node;
 use model::desired::ResourceSpec;
@@ -12,21 +12,21 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-/// A start, as it is written down.
+/// The saved parameters of one start.
 #[derive(Debug, Serialize, Deserialize)]
 struct StartNote {
     id: ResourceId,
     started_as: ResourceSpec,
 }
 
-/// Ends the name of a file that is being written. No resource has such a name.
+/// The suffix of a file that is still being written. No resource name ends with it.
 const UNFINISHED: char = '~';
 
 fn folder(node: &Node) -> PathBuf {
     node.monitors.run_dir().join("started")
 }
 
-/// What earlier lives of this daemon started since the machine booted, and did not stop.
+/// The resources that earlier incarnations have started and not stopped since the machine booted.
 pub(super) fn read(node: &Node) -> BTreeMap<ResourceId, ResourceSpec> {
     let files = fs::read_dir(folder(node)).into_iter().flatten().flatten();
     let finished = files.filter(|file| !file.file_name().to_string_lossy().ends_with(UNFINISHED));
@@ -34,13 +34,13 @@ pub(super) fn read(node: &Node) -> BTreeMap<ResourceId, ResourceSpec> {
         let content = fs::read(file.path()).ok()?;
         let note = serde_json::from_slice::<StartNote>(&content);
         let note = note
-            .inspect_err(|error| tracing::warn!(file = %file.path().display(), %error, "unreadable note"));
+            .inspect_err(|error| tracing::warn!(file = %file.path().display(), %error, "invalid start note"));
         note.ok().map(|note| (note.id, note.started_as))
     });
     notes.collect()
 }
 
-/// Notes a start, before it is called.
+/// Saves the parameters of a resource. Called before the resource is started.
 pub(super) fn write(node: &Node, id: &ResourceId, spec: ResourceSpec) {
     let path = folder(node).join(id.file_name());
     let written = || -> io::Result<()> {
@@ -50,12 +50,12 @@ pub(super) fn write(node: &Node, id: &ResourceId, spec: ResourceSpec) {
         fs::rename(&new, &path)
     };
     if let Err(error) = written() {
-        tracing::warn!(%id, %error, "the parameters of a start could not be noted");
+        tracing::warn!(%id, %error, "could not save the start parameters of a resource");
     }
 }
 
-/// Removes the note of what surely does not run any more.
+/// Removes the file of a resource that is known to be stopped.
 pub(super) fn remove(node: &Node, id: &ResourceId) {
-    // There may be none.
+    // The file may not exist.
     let _ = fs::remove_file(folder(node).join(id.file_name()));
 }

@@ -1,8 +1,8 @@
-//! Finds the storage that programs on this node can write to, and the part of it that other machines may have too.
+//! Finds the storage that programs on this node can write to, and the part of it that may be shared with other
+//! machines.
 //!
-//! Disks are told apart by the identity that the kernel has of them (`wwid`, `serial`). A network file system is known by
-//! its type; one that is not known here counts as shared. The list of mounts is read once a second, and disks are looked
-//! at only after something has changed.
+//! Disks are identified by the kernel's `wwid` or `serial`. Network file systems are recognized by type, and an unknown
+//! type counts as shared. The mount table is read once a second; disks are scanned after a change, and once a minute.
 
 use model::stored::StorageReach;
 use rustix::fs::{Mode, OFlags};
@@ -12,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// File systems that hold nothing that another machine could see.
+/// File system types that other machines cannot access.
 const LOCAL: [&str; 36] = [
     "aufs",
     "bcachefs",
@@ -52,25 +52,25 @@ const LOCAL: [&str; 36] = [
     "zfs",
 ];
 
-/// File systems on disks that several machines mount at once.
+/// Cluster file systems, which several machines mount at the same time.
 const CLUSTERED: [&str; 4] = ["gfs", "gfs2", "ocfs2", "vmfs"];
 
-/// Automatic mounts of the system itself.
+/// The operating system's own automounts.
 const OWN_AUTOMOUNTS: [&str; 4] = ["/proc/sys/fs/binfmt_misc", "/boot", "/boot/efi", "/efi"];
 
-/// Disks that hold nothing, or no more than what lies on others.
+/// Block devices that hold no shared data of their own, such as RAM disks and loop devices.
 const VIRTUAL: [&str; 6] = ["loop", "ram", "zram", "sr", "fd", "mtdblock"];
 
-/// Disks of another machine.
+/// Block devices that are backed by another machine.
 const REMOTE: [&str; 3] = ["drbd", "nbd", "rbd"];
 
-/// More shared storage than this is not listed: the first is reason enough.
+/// The maximum number of shared storage entries to list. One entry is enough to treat the storage as shared.
 const LISTED: usize = 16;
 
-/// Disks are looked at again after this time, although nothing has changed in the list of them.
+/// The interval at which disks are scanned even if the mount table and the list of disks are unchanged.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// The storage in reach, kept until something changes.
+/// The accessible storage, cached until something changes.
 #[derive(Debug, Default)]
 pub(super) struct Storage {
     seen: Option<(String, BTreeSet<String>, Instant)>,
@@ -78,19 +78,19 @@ pub(super) struct Storage {
 }
 
 impl Storage {
-    /// The storage that was found last; none before the first look.
+    /// The result of the latest scan; `None` before the first.
     pub(super) fn reach(&self) -> Option<&StorageReach> {
         self.reach.as_ref()
     }
 
-    /// Looks for changes.
+    /// Updates the result if the mounts or disks have changed, or the cache has expired.
     pub(super) fn look(&mut self) {
         self.look_below(Path::new("/"));
     }
 
     fn look_below(&mut self, root: &Path) {
         let Ok(mounts) = fs::read_to_string(root.join("proc/self/mountinfo")) else {
-            // Without it nothing can be said, and others rely on nothing.
+            // Without the mount table the storage is unknown, and other nodes must not assume that it is local.
             self.reach = None;
             return;
         };
@@ -107,8 +107,8 @@ impl Storage {
     }
 }
 
-/// Adds the disks of `seen` that this node does not see any more and another node still has. The path to such a disk may
-/// come back while the other node is frozen, and then both could write to it.
+/// Adds the disks of `seen` that this node no longer sees and another node still has. The path to such a disk may
+/// return while the other node is frozen, and then both could write to it.
 pub(super) fn with_lost_disks(
     mut reach: StorageReach,
     seen: &mut BTreeSet<String>,
@@ -120,12 +120,12 @@ pub(super) fn with_lost_disks(
     reach
 }
 
-fn names(folder: &Path) -> BTreeSet<String> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn names(dir: &Path) -> BTreeSet<String> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }
 
-/// A mounted file system, as a line of `/proc/self/mountinfo` has it.
+/// A mounted file system, parsed from a line of `/proc/self/mountinfo`.
 #[derive(Debug, PartialEq, Eq)]
 struct Mount<'m> {
     /// `MAJOR:MINOR` of its device.
@@ -149,7 +149,7 @@ impl<'m> Mount<'m> {
         Some(Self { device, point, kind, source, is_read_only })
     }
 
-    /// Whether other machines can write to it, or may.
+    /// Whether other machines may be able to write to this file system.
     fn is_shared(&self) -> bool {
         let is_on_disk = self.source.starts_with("/dev/") && !CLUSTERED.contains(&self.kind);
         match self.kind {
@@ -175,7 +175,7 @@ fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> St
     for device in by_path.chain(by_number) {
         collect_disks(&device, &mut in_use);
     }
-    // In a container, and on a system that was started over the network, mounts of the machine are not in the list.
+    // In a container or on a network-booted system, the mount table does not show all mounts of the machine.
     let is_on_disk = mounts.iter().any(|mount| mount.point == "/" && mount.source.starts_with("/dev/"));
     if !is_on_disk {
         let devices = names(&root.join("sys/class/block")).into_iter();
@@ -189,7 +189,7 @@ fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> St
     reach
 }
 
-/// Adds the disks that a block device lies on: of a partition its disk, of a volume those of its parts.
+/// Adds the disks that back a block device: the parent disk of a partition, or the underlying disks of a volume.
 fn collect_disks(device: &Path, found: &mut BTreeSet<String>) {
     let Ok(device) = fs::canonicalize(device) else { return };
     let parts = names(&device.join("slaves"));
@@ -206,7 +206,7 @@ fn collect_disks(device: &Path, found: &mut BTreeSet<String>) {
 }
 
 fn open(root: &Path, name: &str, flags: OFlags) -> Result<(), Errno> {
-    // Names of some drivers have folders in them.
+    // Some drivers use subdirectories of `/dev`, which sysfs encodes as `!`.
     let path = root.join("dev").join(name.replace('!', "/"));
     let flags = flags | OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     rustix::fs::open(path, flags, Mode::empty()).map(drop)
@@ -217,29 +217,29 @@ fn can_be_opened(root: &Path, name: &str) -> bool {
     !matches!(open(root, name, OFlags::empty()), Err(Errno::PERM | Errno::ACCESS | Errno::NOENT))
 }
 
-/// Whether the kernel has mounted a device or swaps to it, and not only made a volume of it.
+/// Whether a device is mounted or used as swap, as opposed to being only part of a volume.
 fn is_claimed(root: &Path, name: &str) -> bool {
-    let folder = root.join("sys/class/block").join(name);
-    let has_partitions = || names(&folder).iter().any(|part| folder.join(part).join("partition").exists());
-    names(&folder.join("holders")).is_empty()
+    let dir = root.join("sys/class/block").join(name);
+    let has_partitions = || names(&dir).iter().any(|part| dir.join(part).join("partition").exists());
+    names(&dir.join("holders")).is_empty()
         && !has_partitions()
         && open(root, name, OFlags::EXCL) == Err(Errno::BUSY)
 }
 
-/// Puts a disk where it belongs.
-fn sort_disk(folder: &Path, name: &str, is_used: bool, reach: &mut StorageReach) {
-    let text = |file: &str| fs::read_to_string(folder.join(file)).unwrap_or_default().trim().to_owned();
-    let is_a = |kinds: &[&str]| {
+/// Classifies a disk as used, unused or shared. The text of a shared entry is stored and compared across versions.
+fn sort_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach) {
+    let text = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default().trim().to_owned();
+    let is_kind = |kinds: &[&str]| {
         kinds.iter().any(|kind| {
             name.strip_prefix(kind).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
         })
     };
-    let is_volume = !names(&folder.join("slaves")).is_empty();
+    let is_volume = !names(&dir.join("slaves")).is_empty();
     let is_empty = text("size").parse::<u64>().unwrap_or(0) == 0;
-    if is_a(&VIRTUAL) || is_volume || is_empty || text("ro") == "1" {
+    if is_kind(&VIRTUAL) || is_volume || is_empty || text("ro") == "1" {
         return;
     }
-    if is_a(&REMOTE) {
+    if is_kind(&REMOTE) {
         reach.shared.insert(format!("/dev/{name} (a disk of another machine)"));
         return;
     }
@@ -247,7 +247,7 @@ fn sort_disk(folder: &Path, name: &str, is_used: bool, reach: &mut StorageReach)
     match (identities.into_iter().find(|identity| !identity.is_empty()), is_used) {
         (Some(identity), true) => drop(reach.used.insert(identity)),
         (Some(identity), false) => drop(reach.unused.insert(identity)),
-        // It is this node's, or two machines destroy its file system.
+        // A mounted disk must be local: two machines mounting it would destroy its file system.
         (None, true) => {}
         (None, false) => drop(reach.shared.insert(format!("/dev/{name} (no serial number)"))),
     }
@@ -275,14 +275,14 @@ mod tests {
         fs::write(path, text).unwrap();
     }
 
-    /// A machine with these disks: name, serial number, size.
+    /// Creates a fake root directory with these disks, each given as name, serial number and size.
     fn machine(disks: &[(&str, &str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         write(root.path().join("proc/self/mountinfo"), MOUNTS);
         for (name, serial, size) in disks {
-            let folder = root.path().join("sys/block").join(name);
-            write(folder.join("size"), size);
-            write(folder.join("serial"), serial);
+            let dir = root.path().join("sys/block").join(name);
+            write(dir.join("size"), size);
+            write(dir.join("serial"), serial);
             write(root.path().join("dev").join(name), "");
         }
         root
@@ -323,7 +323,7 @@ mod tests {
         let root = machine(&disks);
         fs::remove_file(root.path().join("dev/sdz")).unwrap();
         let sys = root.path().join("sys");
-        // /data lies on a logical volume on sda, and the system on a partition of vda.
+        // /data is on a logical volume on sda, and the root file system on a partition of vda.
         write(sys.join("block/vda/vda1/partition"), "1");
         fs::create_dir_all(sys.join("block/dm-0/slaves")).unwrap();
         symlink("../../sda", sys.join("block/dm-0/slaves/sda")).unwrap();
@@ -337,11 +337,11 @@ mod tests {
         let reach = storage.reach().unwrap();
         assert_eq!((&reach.used, &reach.unused), (&set(&["system", "volume"]), &set(&["spare"])));
         let disks: BTreeSet<String> =
-            reach.shared.iter().filter(|one| one.starts_with("/dev/")).cloned().collect();
+            reach.shared.iter().filter(|entry| entry.starts_with("/dev/")).cloned().collect();
         assert_eq!(disks, set(&["/dev/drbd0 (a disk of another machine)", "/dev/vdd (no serial number)"]));
-        // A new mount is seen at the next look.
+        // A change of the mount table is detected by the next scan.
         write(root.path().join("proc/self/mountinfo"), "22 1 254:1 / / rw - ext4 /dev/vda1 rw\n");
         storage.look_below(root.path());
-        assert!(!storage.reach().unwrap().shared.iter().any(|one| one.starts_with("/srv")));
+        assert!(!storage.reach().unwrap().shared.iter().any(|entry| entry.starts_with("/srv")));
     }
 }

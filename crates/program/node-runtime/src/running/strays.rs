@@ -1,7 +1,8 @@
-//! Clustered addresses that somebody has given to this node by hand.
+//! Detects virtual IPs that were added to this node manually.
 //!
-//! Clients would reach the wrong host. So a resource whose address comes up here, although nothing of it runs here, is
-//! looked at; what is found is reported, and the leader has it taken away. The owner goes on announcing the address.
+//! Clients would reach the wrong host. If the address of a resource appears on a node where the resource is not
+//! running, the resource is probed and the result is reported, so that the leader orders the address removed. The
+//! owner keeps announcing the address.
 
 use super::with;
 use crate::node::Node;
@@ -14,17 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::unix::pipe::Receiver;
 
-/// Several addresses that change together are looked at once.
+/// The delay after a change, so that several address changes are handled together.
 const TOGETHER: Duration = Duration::from_millis(100);
 
-/// Before another try, where the kernel does not say what changes.
+/// The delay before subscribing again after an error in watching address changes.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// Looks for them whenever an address has changed, for ever.
+/// Checks for stray addresses whenever an address changes. Never returns.
 pub async fn watch_addresses(node: Arc<Node>) {
     loop {
         if let Err(error) = follow(&node).await {
-            tracing::warn!(%error, "clustered addresses that are added to this node by hand go unnoticed");
+            tracing::warn!(%error, "cannot detect virtual IPs that are added to this node manually");
         }
         tokio::time::sleep(AGAIN).await;
     }
@@ -35,7 +36,7 @@ async fn follow(node: &Arc<Node>) -> io::Result<()> {
     loop {
         let here =
             scheduling::run_below_real_time(lease_gate::addresses).await.map_err(io::Error::other)??;
-        // Before that, a group that runs twice is stopped on both nodes.
+        // In protocol 1, a group that is found on two nodes would be stopped on both.
         if node.state().speaks(2) {
             with(node, |runner| runner.look_for_stray_addresses(&here));
         }
@@ -45,7 +46,7 @@ async fn follow(node: &Arc<Node>) -> io::Result<()> {
     }
 }
 
-/// What exactly has changed does not matter, so nothing is lost if notices are.
+/// Drains the netlink socket. The caller rereads all addresses, so lost messages do not matter.
 fn take_notices(changes: &Receiver) -> io::Result<()> {
     loop {
         match changes.try_read(&mut [0; 1]) {
@@ -57,7 +58,7 @@ fn take_notices(changes: &Receiver) -> io::Result<()> {
     }
 }
 
-/// Such an address was found.
+/// Logs the event for a stray address.
 pub(super) fn raise(node: &Node, id: ResourceId, address: IpAddr) {
     node.log.raise(events::StrayAddress {
         node: node.name().clone(),

@@ -1,8 +1,8 @@
 //! The cgroups in which systemd services are gated.
 //!
 //! A service that the cluster starts runs in a slice of its own, which has the gate. A service that was already running
-//! cannot be moved there, because its sockets belong to the cgroup in which they were created. So that cgroup gets a second
-//! gate with the same deadline, until the service stops.
+//! cannot be moved there, because its sockets belong to the cgroup in which they were created. So that cgroup gets a
+//! second gate with the same deadline, until the service stops.
 
 use resource_api::ResourceId;
 use resource_api::unit_note::UnitNote;
@@ -33,17 +33,19 @@ pub(super) struct Adopted {
 }
 
 impl Units {
-    /// Finds systemd's slices on the file system of `cgroup`. Returns `None` without systemd, or if they cannot be gated.
+    /// Finds systemd's slices on the file system of `cgroup`. Returns `None` without systemd, or if they cannot be
+    /// gated.
     pub(super) fn find(cgroup: &Path, run_dir: &Path) -> Option<Self> {
         let device = std::fs::metadata(cgroup).ok()?.dev();
         let is_same = |dir: &&Path| std::fs::metadata(dir).is_ok_and(|other| other.dev() == device);
         let root = cgroup.ancestors().take_while(is_same).last()?;
-        // Process 1 is in a scope beside the slices.
+        // PID 1 is in `init.scope`, a sibling of the slices.
         let of_init = std::fs::read_to_string("/proc/1/cgroup").ok()?;
         let of_init =
             of_init.lines().find_map(|line| line.strip_prefix("0::")?.strip_suffix("/init.scope"))?;
         let slices = root.join(of_init.trim_start_matches('/'));
-        // Only an attempt shows whether cgroups can be created. One that cannot be gated would keep its group from starting.
+        // Only an attempt shows whether cgroups can be created. One that cannot be gated would keep its group from
+        // starting.
         let trial = slices.join(format!("steadfast-trial-{}", std::process::id()));
         std::fs::create_dir(&trial).and_then(|()| std::fs::remove_dir(&trial)).ok()?;
         Some(Self::new(root, slices, run_dir))
@@ -117,7 +119,7 @@ mod tests {
         units.scan(services());
         if let Some(adopted) = units.adopted(&id) {
             adopted.is_gated = true;
-            assert!(units.covered.is_empty(), "it is covered only once the gate is written");
+            assert!(units.covered.is_empty(), "the service must not count as covered before its gate is set");
         }
         units.scan(services());
         (units.covered.len(), units.socket_activated.len())

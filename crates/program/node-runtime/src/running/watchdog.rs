@@ -1,17 +1,19 @@
-//! The watchdog of this node, if `steadfast.toml` names one.
+//! The watchdog of this node, if one is configured.
 //!
-//! It is fed by a thread of crate `lease-gate` until the deadline that the runner says ([`execution::Feeding`]), which is
-//! moved under the lock under which everything about what runs here is decided, before anything is carried out. So a
-//! daemon that is frozen, killed or stuck feeds it no longer than its lease lasts, and one whose monitor is frozen no
-//! longer than what the monitor should have stopped may run. docs/design/watchdog.md has the argument.
+//! A thread in the crate `lease-gate` feeds the watchdog until the deadline that the runner sets
+//! ([`execution::Feeding`]). The deadline is updated under the runner's lock, before any effect is applied. A daemon
+//! that is frozen, killed or hung therefore feeds the watchdog no longer than its lease lasts. If the monitor is
+//! frozen, feeding stops at the deadline of the resources that it should have stopped. See docs/design/watchdog.md for
+//! the safety argument.
 //!
-//! Others count on it only as long as the database says that it is armed. So it is armed first and reported then;
-//! and it is disarmed only once the database does not promise it any more, or when nothing here depends on it and
-//! nothing is opened any more. A device that cannot be had, or not be fed, is told (event 20912, and an alarm), and
-//! the node goes on without it.
+//! Other nodes rely on the watchdog only while the database records it as armed. It is therefore armed before it is
+//! recorded. It is disarmed only after the record has been withdrawn, or when no resource depends on it and no group
+//! can be opened any more. If the device cannot be opened or fed, event 20912 and an alarm are raised, and the node
+//! continues without it.
 //!
-//! Deliberately absent: feeding in another process. The daemon knows of everything that runs here whether it was
-//! stopped, also of plug-ins; and one that stays away for longer than the time-out is what a watchdog is for.
+//! Feeding from a separate process is deliberately not supported. Only the daemon knows whether each resource,
+//! including those of plug-ins, has stopped, and a daemon that is absent for longer than the timeout is exactly the
+//! case that the watchdog is for.
 
 use super::{gates, lease, with};
 use crate::config;
@@ -24,48 +26,48 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Devices count in seconds, and may be late by one.
+/// Watchdog devices count in seconds, and may fire up to one second late.
 const GRANULARITY: Duration = Duration::from_secs(1);
 
-/// Beyond a lease, where the administrator says nothing: what the monitor stops when the lease has ended gets half a
-/// second to end in order, and then some until it is known to have ended. More only makes takeovers wait, three times
-/// as long.
+/// The amount by which the default timeout exceeds the lease. When the lease expires, the monitor gives resources half
+/// a second to stop gracefully, and needs more time to confirm that they have stopped. Any larger margin would only
+/// delay takeovers, by three times the difference.
 const BEYOND_LEASE: Duration = Duration::from_secs(3);
 
-/// Between two looks at whether all is as it should be.
+/// The interval at which the watchdog's state is checked.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Between two tries to arm what could not be armed.
+/// The delay before another attempt to arm the watchdog.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// The same where any watchdog will do: a machine seldom gets one while it runs.
+/// The retry delay if the device is auto-detected. A running machine rarely gains a watchdog.
 const SEARCH_AGAIN: Duration = Duration::from_secs(60);
 
-/// So long after a start it is told what keeps the watchdog from being armed.
+/// The time after startup at which the reason for a still unarmed watchdog is reported.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// If the database still promises the watchdog after this time, the daemon exits and leaves it armed.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The watchdog, or why there is none.
+/// The state of the watchdog.
 pub struct Watchdog {
     is_configured: bool,
-    /// Nobody asked for it, so a machine that has none has no problem.
+    /// The watchdog was not configured explicitly, so a missing device raises no alarm.
     is_default: bool,
-    /// Until when it may be fed, in nanoseconds since boot.
+    /// The feeding deadline, in nanoseconds since boot.
     until_ns: Arc<AtomicU64>,
     state: Mutex<State>,
 }
 
 struct State {
     armed: Option<Armed>,
-    /// It is to be disarmed, and nobody may count on it any more.
+    /// The watchdog is about to be disarmed, and other nodes must no longer rely on it.
     withdrawn: bool,
-    /// The daemon stops: it is not armed again.
+    /// The daemon is shutting down, so the watchdog must not be armed again.
     ended: bool,
     feeding: Feeding,
     problem: Option<String>,
-    /// The group for which it is not fed any more has been told.
+    /// The event about the stopped feeding has been logged.
     told_unfed: bool,
 }
 
@@ -95,7 +97,7 @@ pub(crate) fn alarms(node: &Node) -> Vec<api::Alarm> {
     let alarm = is_emulated_tco.then(|| api::Alarm {
         event: events::WatchdogUnreliable::ENTRY.id,
         node: node.name().to_string(),
-        text: "its watchdog is the emulated iTCO_wdt, which may never reset this virtual machine; set \
+        text: "the watchdog is an emulated iTCO_wdt, which may never reset this virtual machine; set \
                `watchdog = \"auto\"` in steadfast.toml"
             .to_owned(),
     });
@@ -121,7 +123,7 @@ impl Watchdog {
         }
     }
 
-    /// It may be fed until then. Called before anything that follows from it is carried out.
+    /// Sets the feeding deadline. Must be called before the effects that depend on it are applied.
     pub(super) fn follow(&self, feeding: impl FnOnce() -> Feeding) {
         if !self.is_configured {
             return;
@@ -131,14 +133,14 @@ impl Watchdog {
         self.state().feeding = feeding;
     }
 
-    /// The time-out on which other nodes may rely.
+    /// The timeout on which other nodes may rely.
     pub(super) fn promised(&self) -> Option<WatchdogRecord> {
         let state = self.state();
         let armed = state.armed.as_ref().filter(|armed| !state.withdrawn && armed.dog.trouble().is_none());
         armed.map(|armed| if armed.is_emulated_tco { with_two_expiries(armed.record) } else { armed.record })
     }
 
-    /// Why it is not armed, or not fed.
+    /// The reason why the watchdog is not armed or cannot be fed. A missing default watchdog is not a problem.
     pub fn problem(&self) -> Option<String> {
         let state = self.state();
         state.problem.clone().filter(|_| !self.is_default || state.armed.is_some())
@@ -153,7 +155,7 @@ impl Watchdog {
     }
 }
 
-/// The usual time-out for the timers in force.
+/// The configured or default timeout, validated against the lease settings.
 fn wanted(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, String> {
     let timeout = config.timeout.unwrap_or_else(|| usual(&node.timers()));
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
@@ -163,32 +165,32 @@ fn wanted(node: &Node, config: &config::Watchdog) -> Result<WatchdogRecord, Stri
     }
 }
 
-/// The time-out where none is given: in whole seconds.
+/// The default timeout, rounded up to whole seconds.
 fn usual(timers: &Timers) -> Duration {
     let span = timers.lease + BEYOND_LEASE;
     Duration::from_secs(span.as_secs() + u64::from(span.subsec_nanos() > 0))
 }
 
-/// Arms the watchdog, and keeps it as it should be, for ever.
+/// Arms the watchdog, monitors it, and re-arms it when its timeout must change. Never returns.
 pub async fn maintain(node: Arc<Node>) {
     let Some(config) = node.config.watchdog.clone() else { return std::future::pending().await };
     super::restarts::pause_after_restarts(&node).await;
-    let began = clock::moment();
+    let started = clock::moment();
     loop {
         let armed = node.running.watchdog.state().armed.as_ref().map(|armed| armed.record);
         let wanted = wanted(&node, &config);
-        let again = match (armed, wanted) {
-            // Others count on what the database promises: this one is armed once they do not count on another.
+        let delay = match (armed, wanted) {
+            // Other nodes rely on the recorded timeout, so wait until a different recorded timeout has been withdrawn.
             (None, Ok(record)) if !matches_promise(record, promised(&node)) => LOOK,
             (None, Ok(record)) if node.running.watchdog.may_be_fed() => arm(&node, &config, record).await,
             (None, Ok(_)) => {
-                if clock::moment().since(began) > PATIENCE {
+                if clock::moment().since(started) > PATIENCE {
                     report_problem(&node, &config, what_may_be_left(&node));
                 }
                 LOOK
             }
-            (None, Err(why)) => {
-                report_problem(&node, &config, Some(why));
+            (None, Err(reason)) => {
+                report_problem(&node, &config, Some(reason));
                 AGAIN
             }
             (Some(record), Ok(wanted)) if record == wanted => {
@@ -200,38 +202,39 @@ pub async fn maintain(node: Arc<Node>) {
                 LOOK
             }
         };
-        clock::beat(again).await;
+        clock::beat(delay).await;
     }
 }
 
+/// Tries to arm the watchdog. Returns the delay until the next check.
 async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord) -> Duration {
-    let dog = &node.running.watchdog;
-    if dog.state().ended {
+    let watchdog = &node.running.watchdog;
+    if watchdog.state().ended {
         return AGAIN;
     }
     let timeout = Duration::from_millis(record.timeout_ms);
-    let every = node.timers().heartbeat.max(timeout / 10);
-    let (device, until) = (config.device.clone(), dog.until_ns.clone());
-    // A driver may take its time.
+    let feed_interval = node.timers().heartbeat.max(timeout / 10);
+    let (device, until) = (config.device.clone(), watchdog.until_ns.clone());
+    // The driver may block.
     let armed = tokio::task::spawn_blocking(move || match device {
         Some(device) => {
-            let armed = lease_gate::Watchdog::arm(&device, timeout, every, until)?;
+            let armed = lease_gate::Watchdog::arm(&device, timeout, feed_interval, until)?;
             Ok((device, armed))
         }
-        None => lease_gate::Watchdog::arm_any(timeout, every, &until),
+        None => lease_gate::Watchdog::arm_any(timeout, feed_interval, &until),
     });
     let armed: Result<Result<_, lease_gate::WatchdogError>, _> = armed.await;
     let problem = match armed {
         Ok(Ok((device, armed))) => {
             let (identity, is_emulated_tco) = (armed.identity().to_owned(), armed.is_emulated_tco());
-            dog.state().armed = Some(Armed { dog: armed, record, is_emulated_tco });
+            watchdog.state().armed = Some(Armed { dog: armed, record, is_emulated_tco });
             report_problem(node, config, None);
             let (device, timeout_s) = (device.display().to_string(), timeout.as_secs());
             node.log.raise(events::WatchdogArmed { device: device.clone(), identity, timeout_s });
             if is_emulated_tco {
                 node.log.raise(events::WatchdogUnreliable { device });
             }
-            if dog.state().ended {
+            if watchdog.state().ended {
                 release_device(node, config).await;
             }
             return LOOK;
@@ -243,37 +246,38 @@ async fn arm(node: &Arc<Node>, config: &config::Watchdog, record: WatchdogRecord
     if config.device.is_some() { AGAIN } else { SEARCH_AGAIN }
 }
 
-/// Why it is not armed yet after a start.
+/// The reason why the watchdog is still not armed after startup, if a group is the cause.
 fn what_may_be_left(node: &Node) -> Option<String> {
     let group = node.running.watchdog.state().feeding.group.clone();
     let group = group.filter(|_| node.quorum().has)?;
     Some(format!(
-        "group {group} may run here since before this daemon was started; `steadfast explain {group}` says what \
-         is in the way of stopping it"
+        "group {group} may still be running from before this daemon started; run `steadfast explain {group}` to see \
+         why it has not been stopped"
     ))
 }
 
-/// Of one that is armed: whether it can be fed, and is.
+/// Reports feeding errors of an armed watchdog, and logs an event when feeding has stopped.
 fn watch(node: &Node, config: &config::Watchdog) {
-    let (trouble, unfed) = {
+    let (feed_error, unfed) = {
         let mut state = node.running.watchdog.state();
         let Some(armed) = &state.armed else { return };
-        let (trouble, record) = (armed.dog.trouble(), armed.record);
+        let (feed_error, record) = (armed.dog.trouble(), armed.record);
         let overdue = clock::moment().since(state.feeding.until);
-        // Whatever is stopped in order when its lease ends is late for a moment.
+        // A graceful stop at lease expiry always overruns the deadline briefly.
         let is_unfed = overdue > Duration::from_millis(record.timeout_ms / 2);
-        let was_told = std::mem::replace(&mut state.told_unfed, is_unfed);
-        let group = state.feeding.group.clone().filter(|_| is_unfed && !was_told);
-        (trouble, group.map(|group| (group, record)))
+        let was_reported = std::mem::replace(&mut state.told_unfed, is_unfed);
+        let group = state.feeding.group.clone().filter(|_| is_unfed && !was_reported);
+        (feed_error, group.map(|group| (group, record)))
     };
-    report_problem(node, config, trouble);
+    report_problem(node, config, feed_error);
     if let Some((group, record)) = unfed {
         let within_s = (record.timeout_ms + record.granularity_ms).div_ceil(1_000);
         node.log.raise(events::WatchdogUnfed { group, within_s });
     }
 }
 
-/// It is not as it should be any more: nobody may count on it; then it is disarmed, and armed anew.
+/// Withdraws a watchdog whose timeout is outdated, and disarms it once the database no longer records it, so that it
+/// can be re-armed.
 async fn withdraw(node: &Arc<Node>, config: &config::Watchdog) {
     withhold(node);
     if promised(node).is_none() {
@@ -282,17 +286,17 @@ async fn withdraw(node: &Arc<Node>, config: &config::Watchdog) {
     }
 }
 
-/// The time-out that the database promises to other nodes.
+/// The timeout that the database promises to other nodes.
 fn promised(node: &Node) -> Option<WatchdogRecord> {
     node.state().nodes.get(&node.id()?)?.means.watchdog
 }
 
-/// Nobody may count on it any more; and as long as somebody does, nothing is opened here.
+/// Stops advertising the watchdog. No group is opened on this node while the database still records it.
 fn withhold(node: &Arc<Node>) {
     node.running.watchdog.state().withdrawn = true;
     if let Some(id) = node.id() {
-        let keeps = gates::keeps_its_word(node, id, &node.state());
-        with(node, |runner| runner.keeps_its_word(keeps));
+        let matches_record = gates::keeps_its_word(node, id, &node.state());
+        with(node, |runner| runner.keeps_its_word(matches_record));
     }
 }
 
@@ -304,12 +308,12 @@ async fn disarm(node: &Arc<Node>, config: &config::Watchdog) {
     }
 }
 
-/// Keeps the problem of the watchdog for `status`, and raises an event if it is new.
+/// Stores the watchdog's problem for `status`, and logs it if it is new.
 fn report_problem(node: &Node, config: &config::Watchdog, problem: Option<String>) {
     let before = std::mem::replace(&mut node.running.watchdog.state().problem, problem.clone());
     let Some(problem) = problem.filter(|problem| before.as_ref() != Some(problem)) else { return };
     if node.running.watchdog.problem().is_none() {
-        // `apply` says for which groups it matters.
+        // `apply` warns about the groups that need a watchdog.
         tracing::info!(problem, "no watchdog is armed");
     } else {
         let device = config.shown_device().display().to_string();
@@ -317,8 +321,8 @@ fn report_problem(node: &Node, config: &config::Watchdog, problem: Option<String
     }
 }
 
-/// The daemon stops, and has stopped what it could: with nothing left that depends on the watchdog, it is disarmed.
-/// Otherwise it is left armed, and restarts the node.
+/// Called at shutdown, after the groups were stopped. Disarms the watchdog if no group depends on it any more.
+/// Otherwise the watchdog stays armed and resets the machine.
 pub async fn end(node: &Arc<Node>) {
     let Some(config) = &node.config.watchdog else { return };
     node.running.watchdog.state().ended = true;
@@ -326,8 +330,8 @@ pub async fn end(node: &Arc<Node>) {
     release_device(node, config).await;
 }
 
-/// The daemon exits and leaves groups running. If they depend on the watchdog, it is withdrawn from the database and then
-/// disarmed. Otherwise it would reboot the node during the restart grace period.
+/// Called when the daemon exits and leaves groups running. If they depend on the watchdog, it is withdrawn from the
+/// database and then disarmed, because it would otherwise reset the machine during the restart grace period.
 pub(super) async fn withdraw_for_restart(node: &Arc<Node>) {
     let Some(config) = &node.config.watchdog else { return };
     let is_needed = {
@@ -358,9 +362,9 @@ async fn release_device(node: &Arc<Node>, config: &config::Watchdog) {
     if feeding == Feeding::FOR_EVER {
         disarm(node, config).await;
     } else if is_armed {
-        let group = feeding.group.map_or_else(|| "something".to_owned(), |group| group.to_string());
+        let group = feeding.group.map_or_else(|| "a group".to_owned(), |group| group.to_string());
         tracing::error!(
-            "{group} may still run here, so the watchdog is left armed and restarts this machine"
+            "{group} may still be running, so the watchdog stays armed and will reset this machine"
         );
     }
 }
@@ -390,7 +394,7 @@ mod tests {
             let (timeout, settings) =
                 (usual(&timers), lease::settings_of(&timers, StallPolicy::Strict, None));
             assert!(settings.watchdog(timeout, GRANULARITY).is_ok(), "{profile}: {timeout:?}");
-            // A daemon that is back within its lease has lost nothing, its node neither.
+            // A daemon that restarts within its lease must not cause a reset.
             assert!(timeout > timers.lease && timeout.subsec_nanos() == 0, "{profile}: {timeout:?}");
         }
         assert_eq!(usual(&Timers::for_profile(Profile::Default)), Duration::from_secs(5));

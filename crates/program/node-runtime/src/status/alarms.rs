@@ -1,4 +1,4 @@
-//! Alarms: conditions that need a person now, not events that passed.
+//! Alarms: current conditions that need an administrator's attention. Events, in contrast, record the past.
 
 use super::groups::ClusterGroups;
 use crate::leading::concerns;
@@ -11,11 +11,12 @@ use node_data::disk_space;
 use std::collections::BTreeMap;
 use store::engine::Stopped;
 
-/// Said while this node lacks changes that it had acknowledged.
-const LOST: &str = "its database lacks changes that it had acknowledged: it was restored from a backup, or its disk lost \
-                    them. Until a leader has sent them, it elects only a member that has them";
+/// The alarm text while this node lacks changes that it had acknowledged.
+const LOST: &str = "the database on this node lacks changes that the node had acknowledged: it was restored from a \
+                    backup, or the disk lost writes. Until a leader has sent these changes, this node votes only for \
+                    members that have them";
 
-/// The alarms, worst first.
+/// All alarms, the most severe first.
 pub(super) fn alarms(
     node: &Node,
     state: &ClusterState,
@@ -28,13 +29,13 @@ pub(super) fn alarms(
     match &*node.obstacle.borrow() {
         Obstacle::None => {}
         Obstacle::Evicted { told_by } => {
-            alarm(events::NotAMember::ENTRY.id, here.clone(), format!("evicted, says {told_by}"));
+            alarm(events::NotAMember::ENTRY.id, here.clone(), format!("evicted, according to {told_by}"));
         }
         Obstacle::Duplicate { text, .. } => {
             alarm(events::DuplicateIdentityHere::ENTRY.id, here.clone(), text.clone());
         }
         Obstacle::Incompatible { told_by, theirs, .. } => {
-            let text = format!("{told_by} speaks protocol {theirs}");
+            let text = format!("incompatible with {told_by}, which supports protocol {theirs}");
             alarm(events::VersionIncompatible::ENTRY.id, here.clone(), text);
         }
         Obstacle::Unusable { problem, .. } => {
@@ -52,7 +53,7 @@ pub(super) fn alarms(
     }
     if let Some(free) = disk_space::free_bytes(node.dir.path()).filter(|free| *free < disk_space::NEARLY_FULL)
     {
-        let text = format!("{} MiB are free for {}", free >> 20, node.dir.path().display());
+        let text = format!("only {} MiB of disk space is free for {}", free >> 20, node.dir.path().display());
         alarm(events::DiskNearlyFull::ENTRY.id, here.clone(), text);
     }
     if let Some(problem) = node.running.watchdog.problem() {
@@ -60,17 +61,17 @@ pub(super) fn alarms(
     }
     if node.id().is_some() && quorum.votes > 0 && !quorum.has {
         let counts =
-            format!("{} of {} voters are there, {} are needed", quorum.present, quorum.votes, quorum.needed);
+            format!("{} of {} voters are up, {} are needed", quorum.present, quorum.votes, quorum.needed);
         let text =
             quorum.obstacle().map_or_else(|| counts.clone(), |obstacle| format!("{counts}. {obstacle}"));
         alarm(events::QuorumLost::ENTRY.id, here, text);
     }
     if let Some(problem) = node.third_vote.problem() {
-        let text = format!("the third vote cannot be relied on: {problem}");
+        let text = format!("the tiebreaker is unreliable: {problem}");
         alarm(events::ThirdVoteUnusable::ENTRY.id, node.name().to_string(), text);
     }
     for (of, problem) in node.leading.fences.unusable() {
-        let text = format!("its fence device cannot be relied on: {problem}");
+        let text = format!("the fence device check failed: {problem}");
         alarm(events::FenceDeviceUnusable::ENTRY.id, of.to_string(), text);
     }
     for other in node.other_members() {
@@ -78,20 +79,20 @@ pub(super) fn alarms(
         if !node.is_up(other.id) {
             let ago = node.last_seen(other.id);
             let text = ago.map_or_else(
-                || "not heard from since this node started".to_owned(),
-                |ago| format!("not heard from for {} s", ago.as_secs()),
+                || "no heartbeat received since this node started".to_owned(),
+                |ago| format!("no heartbeat for {}", model::HumanDuration(ago)),
             );
             alarm(events::NodeDown::ENTRY.id, name, text);
             continue;
         }
-        for (place, endpoint) in other.endpoints.iter().enumerate() {
-            if !node.is_network_up(other.id, place) {
-                let text = format!("no heartbeats arrive from {endpoint}");
+        for (network, endpoint) in other.endpoints.iter().enumerate() {
+            if !node.is_network_up(other.id, network) {
+                let text = format!("no heartbeats from {endpoint}");
                 alarm(events::PeerNetworkLost::ENTRY.id, name.clone(), text);
             }
         }
         if node.peers(|peers| peers.clock_differs(other.id)) {
-            let text = "its clock differs from this node's".to_owned();
+            let text = "the clock differs from this node's clock".to_owned();
             alarm(events::ClockDiffers::ENTRY.id, name.clone(), text);
         }
     }
@@ -101,7 +102,7 @@ pub(super) fn alarms(
     for group in known.groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial")) {
         let about = group.owner.clone().unwrap_or_else(|| node.name().to_string());
         let failed = group.resources.iter().filter(|resource| resource.state == "failed");
-        let causes = failed.filter_map(|it| Some(format!("; {}: {}", it.name, it.reason.as_ref()?)));
+        let causes = failed.filter_map(|res| Some(format!("; {}: {}", res.name, res.reason.as_ref()?)));
         let causes: String = causes.collect();
         let text = format!("group {} is {}: {}{causes}", group.name, group.state, group.reason);
         alarms.push(Alarm { event: events::GroupFailed::ENTRY.id, node: about, text });
@@ -116,34 +117,35 @@ pub(super) fn alarms(
     alarms
 }
 
-/// A rollout that stopped, and waits for somebody.
+/// The alarm for a failed rollout, which waits for an administrator.
 fn rollout(state: &ClusterState) -> Option<Alarm> {
     let rollout = state.rollout.as_ref()?;
     let RolloutState::Failed { node, failure, .. } = &rollout.state else { return None };
     let node = state.nodes.get(node)?.name.to_string();
     let text = format!(
-        "rollout {} stopped at {}: {}; `steadfast rollout status`",
+        "rollout {} stopped at {}: {}; see `steadfast rollout status`",
         rollout.id.0, failure.stage, failure.reason
     );
     Some(Alarm { event: events::RolloutNodeFailed::ENTRY.id, node, text })
 }
 
-/// The components of a node that differ from the baseline: one alarm, since one installation changes many files.
+/// One alarm for all components of a node that differ from the baseline, because one installation changes many files.
 fn components(record: &NodeRecord) -> Option<Alarm> {
     let (readiness, node) = (&record.readiness, record.name.to_string());
-    let generation = readiness.generation.map_or(0, |it| it.0);
+    let generation = readiness.generation.map_or(0, |generation| generation.0);
     if readiness.maintenance {
         let text = format!(
-            "it runs nothing: {} of its components differ from baseline {generation}; `steadfast component diff {node}`",
+            "the node runs no groups because {} of its components differ from baseline {generation}; see \
+             `steadfast component diff {node}`",
             readiness.count
         );
         return Some(Alarm { event: events::NodeInMaintenance::ENTRY.id, node, text });
     }
-    let excludes = readiness.resources.values().any(|it| it.degree > model::stored::ReadinessDegree::Lowered);
+    let excludes = readiness.resources.values().any(|verdict| verdict.degree > model::stored::ReadinessDegree::Lowered);
     let first = readiness.findings.first().filter(|_| excludes)?;
     let more = match readiness.count {
         0 | 1 => String::new(),
-        count => format!(" (and {} more: `steadfast component diff {node}`)", count - 1),
+        count => format!(" (and {} more; see `steadfast component diff {node}`)", count - 1),
     };
     let is_broken = first.class == baselines::judge::Class::Broken.to_string();
     let event =
@@ -151,37 +153,38 @@ fn components(record: &NodeRecord) -> Option<Alarm> {
     Some(Alarm { event, node, text: format!("{}{more}", first.text) })
 }
 
-/// The groups of lost nodes that wait for a person; known to the leader.
+/// The alarms for groups of lost nodes that wait for `confirm-down`. Only the leader knows them.
 pub(super) fn not_safe(node: &Node) -> Vec<Alarm> {
-    let alarm = |(group, owner, why): (GroupName, NodeId, String)| Alarm {
+    let alarm = |(group, owner, reason): (GroupName, NodeId, String)| Alarm {
         event: events::TakeoverNotSafe::ENTRY.id,
         node: execution::overview::name(&node.state(), owner)
             .map_or_else(|| node.book.name(owner), Into::into),
-        text: format!("group {group} stays down until somebody confirms that this node is down: {why}"),
+        text: format!("group {group} stays down until an administrator confirms that this node is down: {reason}"),
     };
     concerns::not_safe(node, &node.state()).into_iter().map(alarm).collect()
 }
 
-/// A witness whose heartbeats arrive while its answers come too late to count; known to the leader.
+/// The alarm for a witness whose heartbeats arrive but whose Raft responses are too late. Only the leader knows it.
 pub(crate) fn slow_witness(node: &Node) -> Option<Alarm> {
     let (state, timers) = (node.state(), node.timers());
-    let (id, record) = state.witnesses.iter().find(|(id, it)| it.place.is_none() && node.is_up(**id))?;
+    let (id, record) = state.witnesses.iter().find(|(id, witness)| witness.place.is_none() && node.is_up(**id))?;
     let age = node.standing()?.peers.get(id)?.answered_age?;
     (age > timers.silence * 2).then(|| Alarm {
         event: events::ThirdVoteUnusable::ENTRY.id,
         node: record.name.to_string(),
         text: format!(
-            "the witness does not answer within {} ms, so a takeover may fail; check the network and the firewall for its TCP port, or use a slower profile",
-            timers.heartbeat.as_millis()
+            "the witness does not respond within {}, so a failover may fail; check the network and the firewall for \
+             its TCP port, or use a slower profile",
+            model::HumanDuration(timers.heartbeat)
         ),
     })
 }
 
-/// The types that cannot be loaded on a node: one alarm for all with the same reason.
+/// The alarms for resource types that cannot be loaded on a node. Types with the same reason share one alarm.
 fn lost_types(record: &NodeRecord) -> Vec<Alarm> {
     let mut kinds_of: BTreeMap<(u32, &str), Vec<&str>> = BTreeMap::new();
     for (kind, problem) in &record.types {
-        let Some((event, reason)) = problem.as_ref().and_then(|it| Some((it.event?, it.reason.as_str())))
+        let Some((event, reason)) = problem.as_ref().and_then(|problem| Some((problem.event?, problem.reason.as_str())))
         else {
             continue;
         };

@@ -1,7 +1,7 @@
-//! The groups, as `status` shows them.
+//! The status of the groups.
 //!
-//! Whose they are is in the database, on every node. What runs, nodes tell their leader; so another node asks
-//! the leader for this part, and where no leader answers, says what it knows of itself.
+//! Ownership is in the database, on every node, but resource states are reported only to the leader. A follower
+//! therefore queries the leader, and falls back to its local knowledge if no leader responds.
 
 use crate::forecast::{self, to_api};
 use crate::leading::concerns;
@@ -21,22 +21,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the leader may take to say what runs. `status` answers in any case.
+/// The timeout for querying the leader. `status` responds even if it expires.
 const LIMIT: Duration = Duration::from_millis(500);
 
-/// Instead of a plan's reason, where none is known.
-const NO_PLAN: &str = "no leader with a plan is in reach: shown is what this node knows by itself";
+/// Shown instead of the planner's reason if no plan is available.
+const NO_PLAN: &str = "no leader with a plan is reachable; showing only this node's local state";
 
-/// The groups as one node knows them, as it is sent to others.
+/// The groups as one node knows them, in the form that is sent to other nodes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ClusterGroups {
-    /// All of them.
+    /// All configured groups.
     pub groups: Vec<GroupShown>,
-    /// Those that wait for a person. Only a leader knows of any.
+    /// The alarms that only the leader can determine; empty on a follower.
     pub alarms: Vec<Alarm>,
 }
 
-/// The groups as the leader knows them; where no leader answers, as this node does.
+/// The groups as the leader knows them, or as this node does if no leader responds.
 pub async fn cluster_groups(node: &Arc<Node>) -> ClusterGroups {
     let leader = node.quorum().leader.filter(|leader| Some(*leader) != node.id());
     if let Some(leader) = leader
@@ -47,8 +47,8 @@ pub async fn cluster_groups(node: &Arc<Node>) -> ClusterGroups {
     groups_here(node).await
 }
 
-/// The groups and alarms as this node knows them. Of a thousand groups that takes longer than a heartbeat may be late, so
-/// it is put together on another thread.
+/// The groups and alarms as this node knows them. Computed on another thread, because a thousand groups would delay
+/// heartbeats too long.
 pub async fn groups_here(node: &Arc<Node>) -> ClusterGroups {
     let here = node.clone();
     let shown = scheduling::run_below_real_time(move || {
@@ -64,24 +64,24 @@ pub async fn groups_here(node: &Arc<Node>) -> ClusterGroups {
     match shown.await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(shown) => shown,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // Nobody cancels it but the end of the runtime.
+        // Only the shutdown of the runtime cancels the task.
         Err(Err(_)) => std::future::pending().await,
     }
 }
 
-/// The inputs of what is shown of groups. A cluster may have a thousand, and each is looked up.
+/// The inputs for the status of groups, indexed because a cluster may have a thousand groups.
 struct Known<'k> {
     node: &'k Node,
     state: &'k ClusterState,
     plan: Option<&'k Plan>,
-    /// The reports of nodes that are there.
+    /// The reports of the nodes that are not down.
     reports: Vec<&'k Report>,
     planned: BTreeMap<&'k GroupName, &'k GroupReport>,
-    /// Groups of which something will be done soon.
+    /// The groups with a planned step, not counting starts that wait for a retry delay.
     moving: BTreeSet<&'k GroupName>,
 }
 
-/// Shows each group of the file as this node knows it.
+/// Calls `show` for each configured group, and collects the results.
 fn show_each<R>(node: &Node, show: impl Fn(&Known<'_>, &GroupSpec, &GroupRecord) -> R) -> Vec<R> {
     let (mut reports, _) = node.leading.reports();
     if let Some(report) = node.running.report(0) {
@@ -106,8 +106,8 @@ fn show_each<R>(node: &Node, show: impl Fn(&Known<'_>, &GroupSpec, &GroupRecord)
             .collect(),
         moving: steps.filter(|step| !waits_to_start(&reports, step)).map(|step| &step.group).collect(),
     };
-    let nothing = GroupRecord::default();
-    let record = |spec: &GroupSpec| state.groups.get(&spec.name).unwrap_or(&nothing);
+    let empty_record = GroupRecord::default();
+    let record = |spec: &GroupSpec| state.groups.get(&spec.name).unwrap_or(&empty_record);
     state.spec.groups.iter().map(|spec| show(&known, spec, record(spec))).collect()
 }
 
@@ -120,11 +120,11 @@ fn forecast_alarms(node: &Node, forecast: &Forecast, groups: &[GroupShown]) -> V
     let waiting = concerns::not_safe(node, &node.state());
     let failed = groups.iter().filter(|group| matches!(group.state.as_str(), "failed" | "partial"));
     let with_alarm: BTreeSet<&str> =
-        failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|it| it.0.as_str())).collect();
+        failed.map(|group| group.name.as_str()).chain(waiting.iter().map(|entry| entry.0.as_str())).collect();
     forecast::alarms(node, forecast, |group| with_alarm.contains(group.as_str()))
 }
 
-/// The state of each group in a word, and the reason.
+/// The state of each group, and the planner's reason for its placement.
 pub fn group_states(node: &Node) -> Vec<(GroupName, &'static str, String)> {
     show_each(node, |known, spec, record| {
         let resources = known.resources(spec);
@@ -146,7 +146,7 @@ impl Known<'_> {
         record: &GroupRecord,
         resources: &[ResourceShown],
     ) -> &'static str {
-        // Without a plan nobody can say that nothing more will be done.
+        // Without a plan, further steps cannot be ruled out.
         let is_moving = self.plan.map_or(!record.wanted_offline, |_| self.moving.contains(&spec.name));
         group_state(spec, record, resources, is_moving)
     }
@@ -154,15 +154,15 @@ impl Known<'_> {
     fn resources(&self, spec: &GroupSpec) -> Vec<ResourceShown> {
         let copies: Vec<&CopyReport> =
             self.reports.iter().filter_map(|report| report.groups.get(&spec.name)).collect();
-        let shown = spec.resources.iter().map(|one| {
-            let told = copies.iter().filter_map(|copy| copy.resources.get(&one.name));
-            let told = told.max_by_key(|report| rank(shown_state(report)));
-            let state = told.map_or("offline", shown_state);
+        let shown = spec.resources.iter().map(|resource| {
+            let reported = copies.iter().filter_map(|copy| copy.resources.get(&resource.name));
+            let reported = reported.max_by_key(|report| rank(shown_state(report)));
+            let state = reported.map_or("offline", shown_state);
             ResourceShown {
-                name: one.name.to_string(),
-                kind: one.kind.to_string(),
+                name: resource.name.to_string(),
+                kind: resource.kind.to_string(),
                 state: state.to_owned(),
-                reason: told.map(|report| report.text.clone()).filter(|text| !text.is_empty()),
+                reason: reported.map(|report| report.text.clone()).filter(|text| !text.is_empty()),
             }
         });
         shown.collect()
@@ -193,11 +193,11 @@ impl Known<'_> {
                 }
                 let guest =
                     owner.and_then(|(id, _)| state.nodes.get(id)).is_some_and(|member| member.means.guest);
-                let vouched = state.spec.assume_pause_below_ms.map(Duration::from_millis);
-                let limit = vouched.unwrap_or(node.timers().in_flight);
+                let assumed = state.spec.assume_pause_below_ms.map(Duration::from_millis);
+                let limit = model::HumanDuration(assumed.unwrap_or(node.timers().in_flight));
                 match guest {
                     true => format!(
-                        "{bound}\n  its node is a virtual machine: pauses beyond {limit:?} are not covered"
+                        "{bound}\n  the owner is a virtual machine: pauses longer than {limit} are not covered"
                     ),
                     false => bound.to_string(),
                 }
@@ -220,17 +220,17 @@ impl Known<'_> {
     }
 }
 
-/// Why nobody takes over a database whose data only one node has.
+/// Explains why a group is not taken over when only one node has its data.
 fn stays_with_its_data(spec: &GroupSpec, home: &model::NodeName) -> String {
     format!(
-        "no other node has it by itself: its data is on the own disk of {home}\n  `steadfast group move {} --to NODE` starts \
-         it with what that node has\n  taken over by itself with {}",
+        "no automatic takeover: the data is on a local disk of {home}\n  `steadfast group move {} --to NODE` starts \
+         the group with the data on that node\n  automatic takeover is possible with {}",
         spec.name,
         lease::bound::Remedy::SameData
     )
 }
 
-/// The owner of a group; of a clone all, the primary first.
+/// The owner of a group. For a clone, all owners separated by commas, with the primaries first.
 fn owners(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<String> {
     let mut owners: Vec<(&NodeId, &CopyRecord)> = record.copies.iter().collect();
     owners.sort_by_key(|(id, copy)| (!copy.primary, **id));
@@ -242,11 +242,11 @@ fn owners(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Optio
     }
 }
 
-/// Whether a step starts a resource that failed to start, and waits for its next try.
+/// Whether a step starts a resource that has failed to start and is waiting for its retry delay.
 fn waits_to_start(reports: &Reports, step: &Step) -> bool {
     let copies = reports.iter().filter_map(|report| report.groups.get(&step.group));
-    let of_step = |copy: &CopyReport| step.resource.as_ref().and_then(|one| copy.resources.get(one)).cloned();
-    step.action == Action::Start && copies.filter_map(of_step).any(|one| one.waits_to_start())
+    let of_step = |copy: &CopyReport| step.resource.as_ref().and_then(|name| copy.resources.get(name)).cloned();
+    step.action == Action::Start && copies.filter_map(of_step).any(|resource| resource.waits_to_start())
 }
 
 fn shown_state(report: &ResourceReport) -> &'static str {
@@ -259,9 +259,9 @@ fn shown_state(report: &ResourceReport) -> &'static str {
     }
 }
 
-/// Of several copies, the word that matters most is shown.
-fn rank(word: &str) -> u8 {
-    match word {
+/// The severity of a resource state. For a clone, the most severe state of any instance is shown.
+fn rank(state: &str) -> u8 {
+    match state {
         "failed" => 3,
         "pending" => 2,
         "online" => 1,
@@ -275,25 +275,25 @@ fn group_state(
     resources: &[ResourceShown],
     is_moving: bool,
 ) -> &'static str {
-    let count = |word: &str| resources.iter().filter(|one| one.state == word).count();
-    let optional = |one: &ResourceShown| {
-        spec.resources.iter().any(|it| it.name.as_str() == one.name && it.policy.optional)
+    let count = |state: &str| resources.iter().filter(|resource| resource.state == state).count();
+    let optional = |resource: &ResourceShown| {
+        spec.resources.iter().any(|declared| declared.name.as_str() == resource.name && declared.policy.optional)
     };
-    let needed = resources.iter().filter(|one| !optional(one));
-    let all_online = needed.clone().all(|one| one.state == "online") && count("online") > 0;
+    let needed = resources.iter().filter(|resource| !optional(resource));
+    let all_online = needed.clone().all(|resource| resource.state == "online") && count("online") > 0;
     match () {
         () if all_online || (resources.is_empty() && !record.copies.is_empty()) => "online",
-        // Failures do not matter here: something is being done about them.
+        // Failures are not shown while recovery is in progress.
         () if count("pending") > 0 || is_moving => "pending",
         () if count("online") > 0 => "partial",
         () if count("failed") > 0 => "failed",
-        // It is wanted, and nobody has it.
+        // The group should be online, but is not running anywhere after earlier failures.
         () if !record.wanted_offline && !record.failures.is_empty() => "failed",
         () => "offline",
     }
 }
 
-/// The protection from which a wait follows, in a word.
+/// The name of the protection that determines the takeover delay.
 fn protected_by(bound: &lease::Bound) -> String {
     let decisive = bound.decisive().map(|resource| resource.protection);
     decisive.unwrap_or(Protection::Tolerance).as_str().to_owned()

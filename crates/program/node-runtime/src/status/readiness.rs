@@ -3,12 +3,12 @@
 use api::{Degree, NotReady};
 use model::stored::{ClusterState, NodeRecord, ReadinessDegree, ReadinessVerdict};
 
-/// What a node cannot run: each resource of a type that cannot be used there, such types of which there is no
-/// resource, and resources that stand on something else than what was validated.
+/// The entries that a node is not ready for: each resource whose type is unusable on it, unusable types without
+/// resources, and resources whose components differ from the baseline.
 pub(super) fn not_ready(state: &ClusterState, record: &NodeRecord) -> Vec<NotReady> {
-    let lost = record.types.iter().filter_map(|(kind, problem)| Some((kind, problem.as_ref()?)));
+    let unusable = record.types.iter().filter_map(|(kind, problem)| Some((kind, problem.as_ref()?)));
     let mut all = Vec::new();
-    for (kind, problem) in lost {
+    for (kind, problem) in unusable {
         let before = all.len();
         for group in &state.spec.groups {
             for resource in group.resources.iter().filter(|resource| resource.kind == *kind) {
@@ -39,14 +39,14 @@ pub(super) fn lowered(state: &ClusterState, record: &NodeRecord) -> Vec<NotReady
 fn of_components(
     state: &ClusterState,
     record: &NodeRecord,
-    which: impl Fn(ReadinessDegree) -> bool,
+    include: impl Fn(ReadinessDegree) -> bool,
 ) -> impl Iterator<Item = NotReady> {
-    let one = move |(path, verdict): (&String, &ReadinessVerdict)| {
+    let to_entry = move |(path, verdict): (&String, &ReadinessVerdict)| {
         let (of_group, name) = path.split_once('/')?;
         let group = state.spec.groups.iter().find(|group| group.name.as_str() == of_group)?;
         let resource = group.resources.iter().find(|resource| resource.name.as_str() == name)?;
         let degree = match verdict.degree {
-            degree if !which(degree) => return None,
+            degree if !include(degree) => return None,
             ReadinessDegree::Lowered => Degree::Lowered,
             ReadinessDegree::NotReady => Degree::NotReady,
             ReadinessDegree::Unable => Degree::Unable,
@@ -59,5 +59,5 @@ fn of_components(
             reason: verdict.reason.clone(),
         })
     };
-    record.readiness.resources.iter().filter_map(one)
+    record.readiness.resources.iter().filter_map(to_entry)
 }

@@ -1,4 +1,4 @@
-//! The activity of this node, in a word, a sentence and a command.
+//! The membership status of this node: a phase, an explanation and the next command.
 
 use crate::node::obstacle::Obstacle;
 use crate::node::{Node, quorum::Quorum};
@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::Stopped;
 
-/// The word, the sentence and the command.
+/// The membership status for the API.
 pub(super) fn standing(node: &Node, quorum: &Quorum) -> Standing {
     let (phase, text, next) = describe(node, quorum);
     Standing { phase, text, next }
 }
 
-/// Why this node cannot do what was asked, and the command that helps.
+/// The reason why this node cannot serve a request, and the next command.
 #[must_use]
 pub fn why_not(node: &Node) -> (String, Option<String>) {
     let (_, text, next) = describe(node, &node.quorum());
@@ -28,25 +28,24 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
             return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
         }
         let next = "steadfast init --name CLUSTER, or: steadfast join ADDRESS --token -";
-        return (Phase::NoCluster, "this node belongs to no cluster yet".to_owned(), command(next));
+        return (Phase::NoCluster, "this node is not a member of a cluster yet".to_owned(), command(next));
     };
     let cluster = &identity.cluster_name;
     match &*node.obstacle.borrow() {
         Obstacle::Evicted { told_by } => {
-            let text =
-                format!("this node was evicted from cluster {cluster}, says {told_by}; it takes no part");
-            let next = "on a member: steadfast token create; then here: steadfast join ADDRESS --token -";
+            let text = format!("this node was evicted from cluster {cluster}, according to {told_by}");
+            let next = "on a member: steadfast token create; on this node: steadfast join ADDRESS --token -";
             return (Phase::Evicted, text, command(next));
         }
         Obstacle::Duplicate { told_by, text, .. } => {
-            let text = format!("this daemon takes no part, says {told_by}: {text}");
+            let text = format!("this daemon was rejected by {told_by}: {text}");
             let next = "stop this daemon, or give it another name and data directory";
             return (Phase::Duplicate, text, command(next));
         }
         Obstacle::Incompatible { told_by, theirs, software } => {
             let ours = model::stored::PROTOCOL;
             let text = format!(
-                "{told_by} (version {software}) speaks protocol {theirs}, this node speaks {ours}: they cannot work together"
+                "incompatible versions: {told_by} ({software}) supports protocol {theirs}, this node supports {ours}"
             );
             return (
                 Phase::Incompatible,
@@ -58,12 +57,12 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
             return (Phase::DatabaseUnusable, problem.clone(), Some(next.clone()));
         }
         Obstacle::Diverged { next } => {
-            let text = format!("this node takes no part: its database cannot be used: {}", Stopped::Diverged);
+            let text = format!("the cluster database on this node is unusable: {}", Stopped::Diverged);
             return (Phase::DatabaseUnusable, text, Some(next.clone()));
         }
         Obstacle::Stopped { problem } => {
             let text =
-                format!("the cluster database has stopped: {problem}; it starts again by itself once it can");
+                format!("the cluster database has stopped: {problem}; it restarts automatically when possible");
             return (Phase::DatabaseUnusable, text, command("free space on the disk of `data_dir`"));
         }
         Obstacle::None => {}
@@ -73,26 +72,26 @@ fn describe(node: &Node, quorum: &Quorum) -> (Phase, String, Option<String>) {
     if quorum.has && confirmed {
         let leader = quorum.leader.filter(|leader| *leader != identity.node);
         let text = match leader {
-            Some(leader) => format!("member of cluster {cluster}; {} leads", node.book.name(leader)),
-            None => format!("member of cluster {cluster}, and its leader"),
+            Some(leader) => format!("member of cluster {cluster}; the leader is {}", node.book.name(leader)),
+            None => format!("member of cluster {cluster}; this node is the leader"),
         };
         return (Phase::Member, text, None);
     }
     describe_waiting(node, quorum, cluster)
 }
 
-/// The reason for which a member without an obstacle does not work yet.
+/// The status of a member that has no obstacle but is not operational yet.
 fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Phase, String, Option<String>) {
     if node.confirmation.is_awaited.load(Ordering::Relaxed) && node.engine().is_some() {
         let others: Vec<String> = node.other_members().iter().map(|other| other.name.to_string()).collect();
         let lost: Vec<String> = node.others().iter().map(|other| other.name.to_string()).collect();
         let text = format!(
-            "this node had the only vote before its machine was booted; it runs nothing until {} confirms that it was \
-             not replaced",
+            "this node was the only voter before it rebooted; it runs no groups until {} confirms that it was not \
+             replaced",
             others.join(" or ")
         );
         let next = format!(
-            "start one of them; if they are lost for good: steadfast quorum force --lost {}",
+            "start one of them; if they are permanently lost: steadfast quorum force --lost {}",
             lost.join(",")
         );
         return (Phase::NoQuorum, text, Some(next));
@@ -106,9 +105,9 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
         && (quorum.votes == 1 || quorum.in_reach())
     {
         let name = &other.name;
-        let why = if quorum.votes == 1 { "has the only vote" } else { "may have newer changes" };
-        let text = format!("no quorum: this node waits for {name}, which {why}{}", silent_members(node));
-        let next = format!("start {name}; if it is lost for good: steadfast quorum force --lost {name}");
+        let why = if quorum.votes == 1 { "is the only voter" } else { "may have newer changes" };
+        let text = format!("no quorum: waiting for {name}, which {why}{}", silent_members(node));
+        let next = format!("start {name}; if it is permanently lost: steadfast quorum force --lost {name}");
         return (Phase::NoQuorum, text, Some(next));
     }
     let text = format!(
@@ -116,13 +115,14 @@ fn describe_waiting(node: &Node, quorum: &Quorum, cluster: &ClusterName) -> (Pha
         quorum.present,
         quorum.votes,
         quorum.needed,
-        if quorum.in_reach() { "; an election is under way".to_owned() } else { silent_members(node) }
+        if quorum.in_reach() { "; an election is in progress".to_owned() } else { silent_members(node) }
     );
-    let next = "start the missing nodes, or repair the network; if they are lost permanently: steadfast quorum force --help";
+    let next = "start the missing nodes, or repair the network; if they are permanently lost: \
+                steadfast quorum force --help";
     (Phase::NoQuorum, text, Some(next.to_owned()))
 }
 
-/// `; last seen n2 12 s ago, n3 never`: those that are not heard from now.
+/// Lists the members that are down, such as `; last seen n2 12 s ago, n3 not since this daemon started`.
 fn silent_members(node: &Node) -> String {
     let silent: Vec<String> = node
         .other_members()
@@ -130,7 +130,7 @@ fn silent_members(node: &Node) -> String {
         .filter(|other| !node.is_up(other.id))
         .map(|other| match node.last_seen(other.id) {
             Some(ago) => format!("{} {} ago", other.name, short(ago)),
-            None => format!("{} not since this start", other.name),
+            None => format!("{} not since this daemon started", other.name),
         })
         .collect();
     if silent.is_empty() { String::new() } else { format!("; last seen {}", silent.join(", ")) }

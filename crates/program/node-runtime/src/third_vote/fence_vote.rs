@@ -1,6 +1,6 @@
-//! Fence devices as the third vote: switches the other one of two nodes off when its vote is needed, and on again.
+//! Fence devices as the tiebreaker of two nodes: a node that needs the vote powers the other node off, and later on.
 //!
-//! `membership::fence_vote` decides, and has the rules by which this is safe.
+//! `membership::fence_vote` makes the decisions, and documents why they are safe.
 
 use crate::leading::fencing::power::{self, AfterFence, PoweredOff};
 use crate::leading::fencing::{confirm_down, devices, records};
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::engine::{Role, Standing, first_vote_record};
 
-/// The text that stands for the fence devices where others name a place.
+/// The tiebreaker location that selects the fence devices.
 pub(crate) const PLACE: &str = "fence";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long this node may take to have a majority once it has the vote.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Whether fence devices have the third vote.
+/// Whether the fence devices are the tiebreaker.
 pub(crate) fn is_fence(place: &VotePlace) -> bool {
     place.at == PLACE
 }
@@ -37,7 +37,7 @@ impl SharedVote {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this node has the vote, because the other one is off.
+    /// Whether this node has the vote, because the other node is powered off.
     pub(super) fn is_held(&self) -> bool {
         self.lock().record().is_some()
     }
@@ -58,10 +58,10 @@ impl SharedVote {
 }
 
 fn not_off() -> String {
-    "the other node is not switched off".to_owned()
+    "the other node is not powered off".to_owned()
 }
 
-/// The other one of two nodes.
+/// The other node of a two-node cluster.
 fn other_node<'s>(node: &Node, state: &'s ClusterState) -> Option<(NodeId, &'s NodeRecord)> {
     let mut others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
     let (id, record) = others.next()?;
@@ -81,38 +81,38 @@ fn seen(node: &Node, state: &ClusterState, standing: &Standing, voter: NodeId, o
     }
 }
 
-/// The waits of node `id`, which depend on the devices with which the other node would switch it off.
+/// The delays of node `id`, which depend on the devices with which the other node would fence it.
 fn patience(node: &Node, state: &ClusterState, id: NodeId) -> Patience {
     Patience::for_devices(node.leading.fences.total_timeout(state, id))
 }
 
-/// Why the fence devices could not decide if a node were lost.
+/// The reason why the fence devices could not act as the tiebreaker if a node were lost.
 pub(super) fn problem(node: &Node, state: &ClusterState) -> Option<String> {
     let (id, record) =
         state.nodes.iter().find(|(id, _)| node.leading.fences.first_usable(state, **id).is_none())?;
     Some(format!("{} has no {}fence device", record.name, if state.has_fence(*id) { "usable " } else { "" }))
 }
 
-/// What the loss of one of two nodes does to the groups on the other.
+/// The effect of losing one of two nodes on the groups of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Interruption {
-    /// They stop until the lost node is switched off. The times do not include their own start.
+    /// The groups stop until the lost node is fenced. The durations exclude the time to restart the groups.
     UntilFenced {
-        /// With the duration of the device's last fence, if it was ever used.
+        /// The estimate from the duration of the device's last fence, if it was ever used.
         expected: Option<Duration>,
-        /// With the timeouts of the devices.
+        /// The upper bound from the timeouts of the devices.
         at_most: Duration,
     },
-    /// They stop until `steadfast node confirm-down`, because the lost node has no usable device.
+    /// The groups stop until `steadfast node confirm-down`, because the lost node has no usable device.
     UntilConfirmed,
 }
 
-/// The interruption of the survivor's groups if `lost` were lost now. `None` unless the survivor would need the vote of the
-/// fence devices. The groups of the lost node start at the end of the same interruption.
+/// The interruption of the survivor's groups if `lost` were lost now. `None` unless the survivor would need the vote of
+/// the fence devices. The groups of the lost node start at the end of the same interruption.
 #[must_use]
 pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<Interruption> {
     let (voter, _) = state.vote_place().filter(|(_, place)| is_fence(place) && state.nodes.len() == 2)?;
-    let standing = node.standing().filter(|it| it.voters.contains(&voter) && it.voters.contains(&lost))?;
+    let standing = node.standing().filter(|raft| raft.voters.contains(&voter) && raft.voters.contains(&lost))?;
     let survivor = *state.nodes.keys().find(|id| **id != lost)?;
     let Some(device) = node.leading.fences.first_usable(state, lost) else {
         return Some(Interruption::UntilConfirmed);
@@ -125,7 +125,7 @@ pub fn interruption(node: &Node, state: &ClusterState, lost: NodeId) -> Option<I
     })
 }
 
-/// Switches the other node off when its vote is needed, and on again once this node votes alone. Never returns.
+/// Powers the other node off when the vote is needed, and on again once this node is the only voter. Never returns.
 pub async fn run(node: Arc<Node>) {
     let vote = &node.third_vote.places.fence;
     let mut powered_off: Option<PoweredOff> = None;
@@ -138,7 +138,7 @@ pub async fn run(node: Arc<Node>) {
             vote.lock().end();
             continue;
         };
-        // Whether a node is up depends on the vote, so the vote is not locked yet.
+        // `is_up` locks the vote, so it must be called before the vote is locked here.
         let standing = engine.standing();
         let (seen, patience) =
             (seen(&node, &state, &standing, voter, other), patience(&node, &state, standing.node));
@@ -149,7 +149,7 @@ pub async fn run(node: Arc<Node>) {
             Step::SwitchOff(attempt) => {
                 powered_off = tokio::select! {
                     powered_off = fence(&node, &state, other, AfterFence::Boot) => powered_off,
-                    // An administrator has confirmed the node as down. The agent must not hit it after its return.
+                    // An administrator has confirmed the node as down. The agent must not fence it after it returns.
                     () = vote.until_held() => None,
                 };
                 let first = powered_off.as_ref().map(|_| first_vote_record(place));
@@ -161,7 +161,7 @@ pub async fn run(node: Arc<Node>) {
                 }
             }
         }
-        // The vote has ended: this node votes alone, or the other one was heard and the fence does not count.
+        // The vote is no longer held: this node is the only voter, or contact with the other node voided the fence.
         if let Some(powered_off) = powered_off.take_if(|_| !vote.is_held()) {
             tokio::spawn(restore_power(node.clone(), other, powered_off));
         }
@@ -169,7 +169,7 @@ pub async fn run(node: Arc<Node>) {
 }
 
 async fn restore_power(node: Arc<Node>, id: NodeId, powered_off: PoweredOff) {
-    // A node that was heard just before it lost power must not count as having outlived the fence.
+    // A heartbeat sent just before the power-off must not be taken as evidence that the node survived the fence.
     devices::is_still_heard(&node, id).await;
     if let Some(change) = powered_off.change() {
         records::record_eventually(&node, id, change);
@@ -178,7 +178,7 @@ async fn restore_power(node: Arc<Node>, id: NodeId, powered_off: PoweredOff) {
     let _ = powered_off.restore_power(&node).await;
 }
 
-/// Switches a node off by the first of its devices that can, and leaves it off.
+/// Powers a node off with the first of its devices that succeeds, and leaves it off.
 pub(crate) async fn switch_off(node: &Node, state: &ClusterState, name: &NodeName) -> Option<PoweredOff> {
     fence(node, state, state.node_named(name)?.0, AfterFence::Off).await
 }
@@ -193,7 +193,7 @@ async fn fence(node: &Node, state: &ClusterState, id: NodeId, after: AfterFence)
         };
         match attempt.await {
             Ok(powered_off) => {
-                powered_off.log(node, "it was lost");
+                powered_off.log(node, "the node was lost");
                 return Some(powered_off);
             }
             Err(problem) => node.log.raise(events::FenceFailed { node: name.clone(), problem }),
@@ -217,7 +217,7 @@ pub async fn confirm_off(node: &Node, name: &NodeName) -> Result<(), Problem> {
     if !node.third_vote.places.fence.lock().confirm_off(&seen, first_vote_record(place)) {
         let text = format!("{} cannot continue alone: it may lack changes that only {name} has", node.name());
         let next =
-            format!("start {name}; or, if it is lost permanently: steadfast quorum force --lost {name}");
+            format!("start {name}; if it is permanently lost: steadfast quorum force --lost {name}");
         return Err(Problem::new(ProblemKind::NoQuorum, text).next(next));
     }
     // The caller's write reports a majority that is still missing.

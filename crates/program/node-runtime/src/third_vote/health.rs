@@ -1,14 +1,14 @@
-//! Whether this node can rely on the third vote, judged from its recent checks. Pure: no clock and no I/O.
+//! Evaluates the reliability of the tiebreaker from this node's recent checks. Pure: no clock and no I/O.
 //!
-//! A failed read or write counts at once. Slowness counts when most of the recent probes were slow, so that a single slow
-//! `fsync` raises no alarm. Each problem clears as soon as the checks no longer show it.
+//! A failed read or write counts at once. Slowness counts when most of the recent probes were slow, so that a single
+//! slow `fsync` raises no alarm. Each problem clears as soon as the checks no longer show it.
 
 use membership::timers::Timers;
 use std::collections::VecDeque;
 use std::time::Duration;
 use vote_storage::{Latency, Probe};
 
-/// The number of probes that are kept, and how many of them must be slow for the place to count as slow.
+/// The number of probes that are kept, and how many of them must be slow for the tiebreaker to count as slow.
 const PROBES_KEPT: usize = 5;
 const SLOW_PROBES_MIN: usize = 3;
 
@@ -18,7 +18,7 @@ const UNSETTLED_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The check interval while reads or writes fail.
 const FAILING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The limit that a latency exceeds, in words; `None` if the place is fast enough for these timers.
+/// Describes the limit that a latency exceeds; `None` if the tiebreaker is fast enough for these timers.
 ///
 /// The leader cancels a heartbeat after nine tenths of its interval, and has lost its quorum after an election timeout.
 pub(super) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String> {
@@ -34,7 +34,7 @@ pub(super) fn exceeded_limit(latency: Latency, timers: &Timers) -> Option<String
     ))
 }
 
-/// The results of this node's checks of one place.
+/// The results of this node's checks of one tiebreaker.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     /// The error of the latest read of the record.
@@ -42,7 +42,7 @@ pub(super) struct Health {
     /// The error of the latest attempt to raise the record's number. Permissions can differ between the record and the
     /// scratch object that probes write.
     pub(super) renumber_error: Option<String>,
-    /// The place is one of several partitions of a disk.
+    /// The tiebreaker is on one of several partitions of a disk.
     pub(super) shares_disk: bool,
     probe_error: Option<String>,
     /// For each recent probe, oldest first: the limit that it exceeded.
@@ -66,19 +66,19 @@ impl Health {
         self.slow_probes.push_back(exceeded_limit(probe.latency, timers));
     }
 
-    /// Why this node cannot rely on the place.
+    /// The reason why this node cannot rely on the tiebreaker.
     pub(super) fn problem(&self) -> Option<String> {
         self.read_error.clone().or_else(|| self.write_problem())
     }
 
-    /// Why this node cannot rely on the place even if it can read the record.
+    /// The reason why this node cannot rely on the tiebreaker even if it can read the record.
     pub(super) fn write_problem(&self) -> Option<String> {
         if let Some(error) = self.probe_error.as_ref().or(self.renumber_error.as_ref()) {
-            return Some(format!("it can be read, but a write failed: {error}"));
+            return Some(format!("the vote record is readable, but a write failed: {error}"));
         }
         let exceeded = self.slowness()?;
         Some(format!(
-            "it is too slow for the cluster's profile: {exceeded}; use a nearer place or a slower profile"
+            "it is too slow for the cluster's profile ({exceeded}); use a closer location or a slower profile"
         ))
     }
 

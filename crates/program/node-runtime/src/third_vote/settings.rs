@@ -1,4 +1,4 @@
-//! Setting, showing and clearing the third vote.
+//! Setting, showing and clearing the tiebreaker (`steadfast quorum`).
 
 use super::fence_vote::{self, is_fence};
 use super::health::exceeded_limit;
@@ -16,13 +16,13 @@ use store::engine::{VotePlaces, first_vote_record, vote_record_name};
 use tokio::time::Instant;
 use vote_storage::{Latency, Place};
 
-/// How long a node may take to try a place out.
+/// The time that a node may take to test a location.
 const TRIAL: Duration = Duration::from_secs(20);
 
-/// The time that a place took for a read and a change, on one node.
+/// The latency of a location, as measured on one node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Tried {
-    /// The median of several, in milliseconds.
+    /// The median time of a read and a write, in milliseconds.
     pub median_ms: u64,
     /// The median time of a read on a new connection, in milliseconds. Daemons of protocol 2 omit and ignore it.
     #[serde(default)]
@@ -33,10 +33,10 @@ fn conflict(text: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::Conflict, text)
 }
 
-/// Tries a place out on every node, and gives it the third vote. Returns the revision and what was done.
+/// Tests a location on every node that is up, and makes it the tiebreaker. Returns the revision and a summary.
 ///
 /// # Errors
-/// [`Problem`]: the place breaks a rule, is too slow, or is not the same on all nodes; or the change was not written.
+/// Fails if the location is unsuitable, too slow or not the same on all nodes, or if the write fails.
 pub async fn set(
     node: &Node,
     actor: Actor,
@@ -50,8 +50,8 @@ pub async fn set(
     if let Some((_, known)) = state.vote_place().filter(|(id, known)| {
         known.at == place.at && known.credentials == place.credentials && node.third_vote.is_up(*id)
     }) {
-        let problem = node.third_vote.problem().map(|problem| format!(", and {problem}")).unwrap_or_default();
-        return Ok((state.revision, format!("{} has the third vote already{problem}", known.at)));
+        let problem = node.third_vote.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
+        return Ok((state.revision, format!("{} is already the tiebreaker{problem}", known.at)));
     }
     let mut slowest = (measured(&place).await?, node.name().clone());
     must_be_quick(node, &state, &place, slowest.0, node.name())?;
@@ -64,8 +64,8 @@ pub async fn set(
         }
         let tried = node.call_json::<Tried>(other.id, paths::TRY_VOTE_PLACE, &place, TRIAL + LIMIT).await;
         let tried = tried.map_err(|error| {
-            conflict(format!("{} cannot have the third vote: on {}: {error}", place.at, other.name))
-                .next("steadfast quorum set PLACE, once all nodes reach it")
+            conflict(format!("{} cannot be the tiebreaker; the test on {} failed: {error}", place.at, other.name))
+                .next("when all nodes can reach it: steadfast quorum set PLACE")
         })?;
         must_be_quick(node, &state, &place, tried, &other.name)?;
         if tried.median_ms > slowest.0.median_ms {
@@ -73,17 +73,17 @@ pub async fn set(
         }
     }
     let mut text = format!(
-        "{} has the third vote; a change takes {} ms there (median, on {})",
+        "{} is now the tiebreaker; an update takes {} ms (median, on {})",
         place.at, slowest.0.median_ms, slowest.1
     );
     if !absent.is_empty() {
-        text.push_str(&format!("; not tried on {}, which is down", absent.join(" and ")));
+        text.push_str(&format!("; not tested on {} (down)", absent.join(" and ")));
     }
     let written = node.write(actor, Command::SetVotePlace { place }).await?;
     Ok((written.revision, text))
 }
 
-/// Gives the vote to the fence devices, if they answer.
+/// Makes the fence devices the tiebreaker, if they pass a check.
 async fn set_fence(
     node: &Node,
     actor: Actor,
@@ -93,7 +93,7 @@ async fn set_fence(
     if let Some((_, record)) = state.nodes.iter().find(|(id, _)| !state.has_fence(**id)) {
         let text = format!("{} has no fence device, and both nodes need one", record.name);
         return Err(conflict(text)
-            .next("name its file in the declarative file: fence = [\"/etc/steadfast/fence-NODE\"]"));
+            .next("add one to the cluster configuration: fence = [\"/etc/steadfast/fence-NODE\"]"));
     }
     for other in node.others() {
         for path in state.spec.fence(&other.name) {
@@ -105,10 +105,10 @@ async fn set_fence(
         }
     }
     if state.vote_place().is_some_and(|(_, known)| is_fence(known)) {
-        return Ok((state.revision, "the fence devices have the third vote already".to_owned()));
+        return Ok((state.revision, "the fence devices are already the tiebreaker".to_owned()));
     }
     let written = node.write(actor, Command::SetVotePlace { place }).await?;
-    Ok((written.revision, "the node that has switched the other one off has the third vote".to_owned()))
+    Ok((written.revision, "the fence devices are now the tiebreaker".to_owned()))
 }
 
 fn new_place(node: &Node, state: &ClusterState, request: &ThirdVoteRequest) -> Result<VotePlace, Problem> {
@@ -129,18 +129,18 @@ fn new_place(node: &Node, state: &ClusterState, request: &ThirdVoteRequest) -> R
     };
     let witness = state.witnesses.values().find(|witness| witness.place.is_none());
     if let Some(witness) = witness {
-        let text = format!("the cluster has the witness {}, and one third vote is enough", witness.name);
+        let text = format!("the cluster already has witness {}; only one tiebreaker is allowed", witness.name);
         return Err(conflict(text).next(format!("steadfast node evict {}", witness.name)));
     }
-    let drawn = clock::random::<16>().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let record = format!("{}/{drawn}", cluster.id);
+    let nonce = clock::random::<16>().iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let record = format!("{}/{nonce}", cluster.id);
     Ok(VotePlace { at: request.place.clone(), credentials, record, number: 1 })
 }
 
-/// Tries a place out on this node.
+/// Tests a location on this node, and measures its latency.
 ///
 /// # Errors
-/// [`Problem`], with the rule that the place breaks.
+/// Fails if the location is invalid, unreachable or unsuitable.
 async fn measured(place: &VotePlace) -> Result<Tried, Problem> {
     let refused = |error: &dyn std::fmt::Display| conflict(error.to_string());
     let parsed = Place::parse(&place.at).map_err(|error| refused(&error))?;
@@ -150,63 +150,64 @@ async fn measured(place: &VotePlace) -> Result<Tried, Problem> {
     Ok(Tried { median_ms: trial.median_ms, cold_ms: trial.cold_ms })
 }
 
-/// Another node wants to know how a place answers here, and whether it is the same one.
+/// Tests a location at the request of another node, and verifies that both nodes see the same storage.
 ///
 /// # Errors
-/// [`Problem`]: it is not, or breaks a rule.
+/// Fails if the location is unsuitable, or lacks the record that the other node wrote.
 pub async fn try_here(node: &Node, place: &VotePlace) -> Result<Tried, Problem> {
     let tried = measured(place).await?;
     let record = node.third_vote.places.read(place, LIMIT).await.map_err(conflict)?;
     if record.and_then(|record| vote_record_name(&record)).as_ref() == Some(&place.record) {
         return Ok(tried);
     }
-    Err(conflict("it is another place here: the record that the first node wrote is not in it"))
+    Err(conflict("the location refers to different storage: the record written by the first node is missing"))
 }
 
-/// Writes the first record, unless the place holds the vote of another cluster.
+/// Writes the initial record, unless the location holds the vote of another cluster.
 async fn write_first_record(node: &Node, state: &ClusterState, place: &VotePlace) -> Result<(), Problem> {
     let places = &node.third_vote.places;
     let found = places.read(place, LIMIT).await.map_err(conflict)?;
     let own = state.cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default();
     let of_other = found.and_then(|record| vote_record_name(&record)).filter(|name| !name.starts_with(&own));
     if of_other.is_some() {
-        let text = format!("{} holds the third vote of another cluster", place.at);
-        return Err(conflict(text).next("use another folder or key for each cluster"));
+        let text = format!("{} is already the tiebreaker of another cluster", place.at);
+        return Err(conflict(text).next("use a separate directory or object key for each cluster"));
     }
     // The probe finds the form of conditional write that an object store expects.
     places.probe(place).await.map_err(conflict)?;
     match places.replace(place, first_vote_record(place), LIMIT).await.map_err(conflict)? {
         true => Ok(()),
-        false => Err(conflict(format!("somebody else is changing {}", place.at)).next("try it again")),
+        false => Err(conflict(format!("{} was modified concurrently", place.at)).next("retry the command")),
     }
 }
 
-/// While a node is away, each lease waits for the place, and the leader drops what takes longer than a heartbeat.
+/// Rejects a slow location. While a node is absent, each lease renewal waits for the tiebreaker, and the leader cancels
+/// requests that take longer than a heartbeat interval.
 fn must_be_quick(
     node: &Node,
     state: &ClusterState,
     place: &VotePlace,
-    tried: Tried,
+    measured: Tried,
     on: &NodeName,
 ) -> Result<(), Problem> {
     let latency =
-        Latency { warm: Duration::from_millis(tried.median_ms), cold: Duration::from_millis(tried.cold_ms) };
+        Latency { warm: Duration::from_millis(measured.median_ms), cold: Duration::from_millis(measured.cold_ms) };
     let Some(exceeded) = exceeded_limit(latency, &node.timers()) else { return Ok(()) };
     let text =
         format!("{} is too slow for the profile `{}`: on {on}, {exceeded}", place.at, state.spec.profile);
-    Err(conflict(text).next("use a nearer place, or `profile = \"patient\"` in the declarative file"))
+    Err(conflict(text).next("use a closer location, or `profile = \"patient\"` in the cluster configuration"))
 }
 
-/// The place with the third vote, asked now; nothing if no place has it.
+/// Checks the tiebreaker now, and returns its status; `None` if there is none, or if it is a witness process.
 pub async fn show(node: &Node) -> Option<ThirdVoteShown> {
     let state = node.state();
     let (id, place) = state.vote_place()?;
-    let asked = Instant::now();
+    let started = Instant::now();
     let problem = match node.engine() {
         Some(engine) => problem_of(node, &engine, place).await,
         None => Some("this node's database is not open".to_owned()),
     };
-    // Writes are judged by the periodic checks, because one sample says little about latency.
+    // Writes are evaluated by the periodic checks, because one sample says little about latency.
     let problem = problem.or_else(|| {
         node.third_vote.checked().as_ref().filter(|last| last.voter == id)?.health.write_problem()
     });
@@ -214,22 +215,22 @@ pub async fn show(node: &Node) -> Option<ThirdVoteShown> {
         place: place.at.clone(),
         credentials: place.credentials.as_ref().map(ToString::to_string),
         votes: node.standing().is_some_and(|standing| standing.voters.contains(&id)),
-        answered_in_ms: problem.is_none().then(|| asked.elapsed().as_millis() as u64),
+        answered_in_ms: problem.is_none().then(|| started.elapsed().as_millis() as u64),
         problem,
     })
 }
 
-/// Takes the vote of the place away.
+/// Removes the tiebreaker.
 ///
 /// # Errors
-/// [`Problem`]: no place has it, or the change was not written.
+/// Fails if there is none other than a witness process, or if the write fails.
 pub async fn clear(node: &Node, actor: Actor) -> Result<(Revision, String), Problem> {
     let state = node.state();
     let record = state.witnesses.values().find_map(|record| Some((record, record.place.as_ref()?)));
     let Some((record, place)) = record else {
-        return Err(Problem::new(ProblemKind::NotFound, "no place has a third vote")
-            .next("a witness is removed with: steadfast node evict NAME"));
+        return Err(Problem::new(ProblemKind::NotFound, "no storage or fence tiebreaker is configured")
+            .next("to remove a witness: steadfast node evict NAME"));
     };
     let written = node.write(actor, Command::Evict { node: record.name.clone() }).await?;
-    Ok((written.revision, format!("{} has no vote any more", place.at)))
+    Ok((written.revision, format!("{} is no longer the tiebreaker", place.at)))
 }

@@ -1,5 +1,5 @@
-//! Whether the fence devices can be relied on. Every node checks the devices of all other nodes periodically, so that a dead
-//! one, or one that switches another machine, is known before it is needed.
+//! Health checks of the fence devices. Every node periodically checks the devices of all other nodes, so that a failed
+//! device, or one that controls the wrong machine, is detected before it is needed.
 
 use super::records;
 use crate::node::Node;
@@ -19,11 +19,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The interval while a check fails, so that the alarm clears soon after its cause.
 const FAILED_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// After a start or a change of the devices: by then the other nodes are heard, and have unfenced themselves.
+/// The delay after startup or a device change, by which the other nodes are up and have unfenced themselves.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(4);
 
 const WRONG_OUTLET: &str =
-    "it says that the node is off, but the node answers; its outlet may be another one";
+    "the device reports \"off\" although the node is up; it may be configured for the wrong outlet";
 
 /// The node that a device fences, and the device's file. Nodes may use the same path for different devices.
 type DeviceKey = (NodeId, AbsolutePath);
@@ -37,7 +37,7 @@ pub(super) struct Known {
     obstacles: BTreeMap<NodeId, Obstacle>,
     /// The devices whose last check by this node failed, with the names of their nodes and the reasons.
     unusable: BTreeMap<DeviceKey, (NodeName, String)>,
-    /// The devices that showed "off" while their node was up, until they show "on".
+    /// The devices that reported "off" while their node was up, until they report "on".
     misplaced: BTreeSet<DeviceKey>,
     /// The nodes whose devices all lose their power together with the node.
     sharing_power: BTreeSet<NodeName>,
@@ -52,13 +52,13 @@ impl Fences {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a lost node is about to be fenced: no attempt has failed yet, and the fence is not known to lack a purpose.
+    /// Whether a lost node is about to be fenced: no attempt has failed yet, and fencing is not known to be useless.
     pub fn will_fence(&self, state: &ClusterState, id: NodeId) -> bool {
         state.has_fence(id) && !self.known().obstacles.contains_key(&id)
     }
 
-    /// Whether a node has at least one device that is not known to be unusable, distrusted or failing. From protocol 3 on,
-    /// this includes the checks of other nodes, and so this node's own devices.
+    /// Whether a node has at least one device that is not known to be unusable, distrusted or failing. From protocol 3
+    /// on, this includes the checks of other nodes, and so this node's own devices.
     pub fn is_usable(&self, state: &ClusterState, id: NodeId) -> bool {
         let has_failed = self.known().obstacles.get(&id) == Some(&Obstacle::DevicesFailed);
         !has_failed && self.first_usable(state, id).is_some()
@@ -81,7 +81,7 @@ impl Fences {
         self.known().unusable.values().cloned().collect()
     }
 
-    /// The nodes that no device can switch off once they have lost their power.
+    /// The nodes that cannot be fenced after a power loss, because all their devices lose power with them.
     pub fn sharing_power(&self) -> Vec<NodeName> {
         self.known().sharing_power.iter().cloned().collect()
     }
@@ -91,7 +91,7 @@ impl Fences {
         let paths = state.nodes.get(&id).map_or(&[][..], |record| state.spec.fence(&record.name));
         let timeout = |path| {
             let reported =
-                self.device_record(state, id, path).checks.into_values().filter_map(|it| it.timeout_ms).max();
+                self.device_record(state, id, path).checks.into_values().filter_map(|check| check.timeout_ms).max();
             reported.map_or(fencing::DEFAULT_TIMEOUT, Duration::from_millis)
         };
         paths.iter().map(timeout).sum()
@@ -108,10 +108,10 @@ impl Fences {
         records.get(&id).and_then(|record| record.devices.get(path)).cloned().unwrap_or_default()
     }
 
-    /// Why a device's confirmation that its node is off would prove nothing.
+    /// The reason why the device's confirmation of a power-off cannot be trusted, if there is one.
     pub(super) fn distrust(&self, state: &ClusterState, id: NodeId, path: &AbsolutePath) -> Option<String> {
         let is_misplaced = self.known().misplaced.contains(&(id, path.clone()));
-        let misplaced = is_misplaced.then(|| "it showed \"off\" while the node was up".to_owned());
+        let misplaced = is_misplaced.then(|| "it reported \"off\" while the node was up".to_owned());
         self.device_record(state, id, path).distrusted.or(misplaced)
     }
 
@@ -119,17 +119,18 @@ impl Fences {
         self.known().unusable.contains_key(&(id, path.clone()))
     }
 
-    /// Returns whether they have changed.
+    /// Replaces the obstacles, and returns whether they have changed.
     pub(super) fn set_obstacles(&self, obstacles: BTreeMap<NodeId, Obstacle>) -> bool {
         let mut known = self.known();
         std::mem::replace(&mut known.obstacles, obstacles) != known.obstacles
     }
 }
 
-/// Checks the devices of all other nodes: periodically, and soon after a change that may affect the result. Never returns.
+/// Checks the devices of all other nodes: periodically, and soon after a change that may affect the result. Never
+/// returns.
 pub async fn check(node: Arc<Node>) {
     let sbd =
-        |state: &ClusterState| state.nodes.iter().map(|(id, it)| (*id, it.means.sbd)).collect::<Vec<_>>();
+        |state: &ClusterState| state.nodes.iter().map(|(id, member)| (*id, member.means.sbd)).collect::<Vec<_>>();
     loop {
         tokio::time::sleep(FIRST_CHECK_DELAY).await;
         let (checked, mut down) = (node.state(), node.leading.fences.known().down.clone());
@@ -152,18 +153,18 @@ pub async fn check(node: Arc<Node>) {
 async fn check_all(node: &Node, state: &ClusterState) -> bool {
     let others = state.nodes.iter().filter(|(id, _)| Some(**id) != node.id());
     let checks = others.map(|(id, record)| async move {
-        let (mut is_well, mut shares_power) = (true, Vec::new());
+        let (mut is_healthy, mut shares_power) = (true, Vec::new());
         for path in state.spec.fence(&record.name) {
             let device = Device::read(path.as_path()).await.map_err(|error| error.to_string());
-            let timeout_ms = device.as_ref().ok().and_then(|it| u64::try_from(it.timeout().as_millis()).ok());
+            let timeout_ms = device.as_ref().ok().and_then(|opened| u64::try_from(opened.timeout().as_millis()).ok());
             let checked = async { check_device(node, *id, path, device?).await }.await;
             shares_power.extend(checked.as_ref().map(Device::shares_power));
-            is_well &= checked.is_ok();
-            is_well &=
+            is_healthy &= checked.is_ok();
+            is_healthy &=
                 note_check(node, *id, path, FenceDeviceCheck { timeout_ms, problem: checked.err() }).await;
         }
         let is_dependent = !shares_power.is_empty() && shares_power.iter().all(|shares| *shares);
-        (is_well, is_dependent.then(|| record.name.clone()))
+        (is_healthy, is_dependent.then(|| record.name.clone()))
     });
     let results = futures::future::join_all(checks).await;
     let mut known = node.leading.fences.known();
@@ -171,10 +172,10 @@ async fn check_all(node: &Node, state: &ClusterState) -> bool {
         state.nodes.contains_key(id) && state.spec.fence(name).contains(path)
     });
     known.sharing_power = results.iter().filter_map(|(_, name)| name.clone()).collect();
-    results.iter().all(|(is_well, _)| *is_well)
+    results.iter().all(|(is_healthy, _)| *is_healthy)
 }
 
-/// Notes the result of a check here and in the database. Returns whether the database has it.
+/// Records the result of a check locally and in the database. Returns whether the database is up to date.
 pub(super) async fn note_check(
     node: &Node,
     id: NodeId,
@@ -192,12 +193,12 @@ pub(super) async fn note_check(
             }
         }
     }
-    // The messages of agents contain the time, which is no reason for a write.
-    let essence = |check: &FenceDeviceCheck| {
+    // Digits are ignored, because agent messages contain timestamps that would otherwise cause a write each time.
+    let normalize = |check: &FenceDeviceCheck| {
         (check.timeout_ms, check.problem.as_ref().map(|text| text.replace(|c: char| c.is_ascii_digit(), "")))
     };
     let recorded = fences.device_record(&state, id, path).checks.remove(&me).unwrap_or_default();
-    essence(&recorded) == essence(&check)
+    normalize(&recorded) == normalize(&check)
         || records::record(node, id, FencingChange::Checked { device: path.clone(), by: me, check })
             .await
             .is_ok()
@@ -210,7 +211,8 @@ pub(crate) async fn ask(node: &Node, of: &NodeName, path: &AbsolutePath) -> Resu
     check_device(node, id, path, device).await
 }
 
-/// Queries the power state. A device that shows "off" for a node that keeps sending heartbeats switches another machine.
+/// Queries the power state. A device that reports "off" for a node that keeps sending heartbeats controls another
+/// machine.
 async fn check_device(
     node: &Node,
     id: NodeId,
@@ -222,7 +224,7 @@ async fn check_device(
         return Err(format!("{path}: {problem}"));
     }
     let options = device.check_options().await;
-    // A misspelt option is the likelier cause of a failure.
+    // If the query fails, an invalid option is reported in preference, as the more likely cause.
     let power = device
         .power()
         .await
@@ -232,7 +234,7 @@ async fn check_device(
     } else if was_up && device.needs_unfencing().await {
         let of = node.book.name(id);
         return Err(format!(
-            "{path}: {of} is not registered with its storage; it needs this file too, to unfence itself"
+            "{path}: {of} is not registered with its storage; it needs a copy of this file to unfence itself"
         ));
     } else if was_up && is_still_heard(node, id).await {
         node.leading.fences.known().misplaced.insert(key);
@@ -254,12 +256,12 @@ pub(crate) async fn is_still_heard(node: &Node, id: NodeId) -> bool {
     false
 }
 
-/// The reason for which `fence_sbd` cannot be used: it reports success although nothing reads its message.
+/// The reason why `fence_sbd` cannot be used. Without `sbd` on the target, it reports success although nothing happens.
 pub(super) fn missing_sbd(target: &NodeRecord, device: &Device) -> Option<String> {
     (device.needs_sbd() && !target.means.sbd).then(|| {
         format!(
-            "fence_sbd works only while sbd runs on {}; start it there with `-p {}`, from a unit of its own \
-             (docs/fencing.md has one): sbd.service starts only with corosync",
+            "fence_sbd requires sbd to run on {}; start sbd there with `-p {}` from a separate unit (see \
+             docs/fencing.md), because sbd.service starts only with corosync",
             target.name,
             super::target::SBD_PID_FILE
         )

@@ -1,7 +1,7 @@
 //! `steadfast node fence`: tests a power device by draining its node, fencing it, and verifying that it has rebooted.
 //!
-//! The node that receives the request runs the agent, so it cannot be the target. The groups have left before the fence, so
-//! nothing is confirmed as down and a device that lies does no harm to them.
+//! The node that receives the request runs the agent, so it cannot be the target. The groups are moved before the
+//! fence, so the node is never confirmed down and a device that falsely reports success cannot harm them.
 
 use super::power::{self, AfterFence};
 use super::{STORAGE_ONLY, devices, heard_incarnation, records};
@@ -100,12 +100,12 @@ impl ManualFence {
             return Err(conflict(format!("{name} is down, so its reboot could not be verified"), next));
         }
         if !state.speaks(3) {
-            let text = "a fence cannot be verified until all nodes are upgraded".to_owned();
+            let text = "fencing cannot be verified until all nodes are upgraded".to_owned();
             return Err(conflict(text, "steadfast cluster upgrade"));
         }
         if state.nodes.len() == 2 && state.vote_place().is_some_and(|(_, place)| is_fence(place)) {
             let text =
-                "the fence devices have the third vote, so the fence would interrupt all groups".to_owned();
+                "the fence devices are the tiebreaker, so fencing would interrupt all groups".to_owned();
             let next =
                 format!("steadfast quorum clear; steadfast node fence {name}; steadfast quorum set fence");
             return Err(conflict(text, next));
@@ -133,8 +133,8 @@ impl ManualFence {
         self.set_intent(node, actor, NodeIntent::Draining).await
     }
 
-    /// Waits for the drain, fences, and waits up to `boot_timeout` for the node. A node that is up in the end has its former
-    /// intent again, also after a failure.
+    /// Waits for the drain, fences the node, and waits up to `boot_timeout` for it to return. If the node is up at the
+    /// end, its previous intent is restored, even after a failure.
     ///
     /// # Errors
     /// [`Problem`], with the next command.
@@ -152,7 +152,7 @@ impl ManualFence {
         let text = result?;
         resumed.map_err(|problem| {
             conflict(
-                format!("{text}, but it is still drained: {problem}"),
+                format!("{text}, but the node is still drained: {problem}"),
                 format!("steadfast node resume {}", self.name),
             )
         })?;
@@ -165,10 +165,10 @@ impl ManualFence {
         Ok(())
     }
 
-    /// Makes sure that another node leads, and has a majority without this one.
+    /// Ensures that another node is the leader, and has a majority without the target.
     async fn require_majority(&self, node: &Node) -> Result<(), Problem> {
         if node.leader() == Some(self.id) {
-            // The wait below shows whether it has worked.
+            // The wait below detects whether the request succeeded.
             let _ = node.call_json::<()>(self.id, paths::PREPARE_FENCE, &(), PREPARE_TIMEOUT).await;
         }
         let can_be_spared = || {
@@ -247,7 +247,7 @@ impl ManualFence {
         let has_ended =
             wait_until(POWER_OFF_CONFIRM_TIMEOUT, || heard_incarnation(node, *id) != before).await;
         if has_ended {
-            off.log(node, &format!("{actor} requested it"));
+            off.log(node, &format!("requested by {actor}"));
         }
         let change = off
             .change()
@@ -257,11 +257,11 @@ impl ManualFence {
         let powered_on = off.restore_power(node).await;
         let resume = format!("power it on, then: steadfast node resume {name}");
         recorded.map_err(|problem| {
-            conflict(format!("the fence of {name} was not recorded: {problem}"), &resume)
+            conflict(format!("could not record that {name} was fenced: {problem}"), &resume)
         })?;
         if has_ended {
             powered_on.map_err(|problem| {
-                conflict(format!("{name} is off and was not powered on: {problem}"), &resume)
+                conflict(format!("{name} was powered off and could not be powered on: {problem}"), &resume)
             })?;
             if stays_off {
                 return Ok(format!("node {name} was fenced and stays off, as {path} requires; {resume}"));
@@ -274,7 +274,7 @@ impl ManualFence {
         let Self { id, name, path, .. } = self;
         let device = || node.leading.fences.device_record(&node.state(), *id, path);
         if !wait_until(boot_timeout, || device().unverified.is_none() && node.is_up(*id)).await {
-            let text = format!("{name} was fenced and is not back after {} s", boot_timeout.as_secs());
+            let text = format!("{name} was fenced and is not back after {}", model::HumanDuration(boot_timeout));
             return Err(conflict(text, format!("when it is back: steadfast node resume {name}")));
         }
         match device().distrusted {

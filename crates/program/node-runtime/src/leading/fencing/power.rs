@@ -1,4 +1,4 @@
-//! Switching a node off and on again with one power device.
+//! Powers a node off and on again with one power fence device.
 
 use super::{STORAGE_ONLY, devices, records};
 use crate::node::Node;
@@ -12,9 +12,9 @@ use tokio::time::Instant;
 /// The intended state of a node after its fence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AfterFence {
-    /// It boots again, so a reset is as good as a power-off.
+    /// The node boots again, so a reset is as good as a power-off.
     Boot,
-    /// It stays off.
+    /// The node stays off.
     Off,
 }
 
@@ -25,12 +25,12 @@ pub(crate) struct PoweredOff {
     name: NodeName,
     path: AbsolutePath,
     device: Device,
-    /// The node's boot before the fence, if the database has an incarnation of it.
+    /// The node's boot record before the fence, if the database has an incarnation for the node.
     boot: Option<BootRecord>,
     duration: Duration,
 }
 
-/// Rejects a device that is known to control something else than this node.
+/// Rejects a device that is known not to control this node.
 pub(crate) fn require_trust(node: &Node, id: NodeId, path: &AbsolutePath) -> Result<(), String> {
     match node.leading.fences.distrust(&node.state(), id, path) {
         Some(reason) => Err(format!("{path} was not used: {reason}")),
@@ -78,7 +78,7 @@ impl PoweredOff {
         node.log.raise(events::NodeFenced { node: self.name.clone(), agent, reason });
     }
 
-    /// The change by which the fence is verified when the node is back.
+    /// The database change that allows the fence to be verified when the node returns.
     pub(crate) fn change(&self) -> Option<FencingChange> {
         let duration_ms = u64::try_from(self.duration.as_millis()).unwrap_or(u64::MAX);
         Some(FencingChange::PoweredOff { device: self.path.clone(), boot: self.boot.clone()?, duration_ms })
@@ -88,7 +88,7 @@ impl PoweredOff {
         self.device.stays_off()
     }
 
-    /// Lets the node boot. A failure raises an alarm.
+    /// Powers the node on. A failure raises an alarm.
     pub(crate) async fn restore_power(self, node: &Arc<Node>) -> Result<(), String> {
         let Err(error) = self.device.restore_power().await else { return Ok(()) };
         let change = FencingChange::PowerOnFailed { device: self.path, problem: error.to_string() };

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a change is written, one second apart: the fence itself may have cost the majority.
+/// The number of attempts to write a change, one second apart. Fencing itself may have caused a loss of quorum.
 const WRITE_ATTEMPTS: u32 = 600;
 
 /// Applies a change to the record of node `id`.
@@ -43,11 +43,11 @@ pub(crate) fn record_eventually(node: &Arc<Node>, id: NodeId, change: FencingCha
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        tracing::warn!(?change, "the state of a fence device was not recorded");
+        tracing::warn!(?change, "could not record the state of a fence device");
     });
 }
 
-/// Reports this node's boot, by which earlier fences of it are verified. Never returns.
+/// Records this node's boot ID, against which earlier fences of this node are verified. Never returns.
 pub(crate) async fn maintain(node: Arc<Node>) {
     let boot_id = tokio::task::spawn_blocking(read_boot_id).await.ok().flatten();
     let boot = BootRecord { incarnation: node.incarnation(), boot_id };
@@ -91,7 +91,8 @@ fn awaits_return(record: &FencingRecord) -> bool {
     record.devices.values().any(|device| device.unverified.is_some() || device.power_on_problem.is_some())
 }
 
-/// The kernel's boot id, and the start time of process 1: containers share the kernel, and boot by starting that process.
+/// The kernel's boot id, and the start time of process 1: containers share the kernel, and boot by starting that
+/// process.
 fn read_boot_id() -> Option<String> {
     /// The position of `starttime` among the fields of `/proc/PID/stat` that follow the command name.
     const START_TIME_FIELD: usize = 19;
@@ -116,12 +117,12 @@ pub(crate) fn alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
                     format!("correct the file, then run `steadfast node fence {name} --device {path}`");
                 alarm(
                     events::FenceDeviceDistrusted::ENTRY,
-                    format!("its fence device {path} is not used: {reason}; {next}"),
+                    format!("fence device {path} is not used because {reason}; {next}"),
                 );
             }
             if let Some(problem) = &device.power_on_problem {
                 let text = format!(
-                    "it was fenced and not powered on again: {path}: {problem}; power it on yourself"
+                    "the node was fenced, but {path} could not power it on again ({problem}); power it on manually"
                 );
                 alarm(events::PowerOnFailed::ENTRY, text);
             }
@@ -129,7 +130,7 @@ pub(crate) fn alarms(node: &Node, state: &ClusterState) -> Vec<Alarm> {
             let failed = remote.filter_map(|(by, check)| Some((by, check.problem.as_ref()?))).next();
             if let Some((by, problem)) = failed.filter(|_| !fences.has_failed_check(*id, path)) {
                 let text = format!(
-                    "its fence device cannot be relied on, as {} reports: {problem}",
+                    "the fence device check failed on {}: {problem}",
                     node.book.name(*by)
                 );
                 alarm(events::FenceDeviceUnusable::ENTRY, text);

@@ -1,13 +1,14 @@
 //! Fencing by a device that only cuts a node off from its disks (`fence_scsi`, `fence_mpath`, a fabric switch).
 //!
-//! The node runs on, so the order matters:
+//! The node keeps running, so the order of the steps matters:
 //!
-//! 1. Its ownerships are revoked, and its lease and its gates have ended.
-//! 2. The node has announced no `on` that it has not finished, and the device shows "on": a wrong key shows "off". An `on`
-//!    that the node announces later follows the revocation in the log, and waits until the revoked groups have stopped
-//!    (`target`). Below protocol 3 there are no announcements, and a node that shows "on" runs `on` only while it is idle.
-//! 3. The device cuts it off, and confirms that.
-//! 4. Exactly the ownerships of step 1 are released: the node may be back, and have new ones.
+//! 1. Its ownerships are revoked, its lease has expired, and its gates have closed.
+//! 2. The node has no announced `on` action in progress, and the device reports "on" (a wrong key reports "off"). An
+//!    `on` that the node announces later follows the revocation in the log, and waits until the revoked groups have
+//!    stopped (`target`). Below protocol 3 there are no announcements, and a node whose device reports "on" runs `on`
+//!    only while it is idle.
+//! 3. The device cuts the node off, and confirms it.
+//! 4. Exactly the ownerships of step 1 are released, because the node may have returned and received new ones.
 
 use super::STORAGE_ONLY;
 use crate::node::Node;
@@ -24,11 +25,11 @@ use model::{Generation, GroupName, NodeId, NodeName};
 use planner::Takeover;
 use tokio::time::Instant;
 
-/// Cuts a lost node off from its storage, and frees its groups.
+/// Cuts a lost node off from its storage, and releases its groups.
 pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &Device) -> Result<(), String> {
     let copies = expired_copies(node, id).await?;
     if node.state().fencing.get(&id).is_some_and(|record| record.unfencing) {
-        return Err("the node was lost while it registered with its storage, and may still do so".to_owned());
+        return Err("the node was lost while registering with its storage, and may still register".to_owned());
     }
     if device.power().await.map_err(|error| error.to_string())? == Power::Off {
         return Err(
@@ -43,8 +44,8 @@ pub(super) async fn cut_off(node: &Node, id: NodeId, name: &NodeName, device: &D
 
 /// Waits until the gates of all ownerships of a lost node have closed. Returns these ownerships.
 async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Generation)>, String> {
-    let until = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
-    while !view::observations(node, &node.state()).is_available(id) && Instant::now() < until {
+    let deadline = Instant::now() + POWER_OFF_CONFIRM_TIMEOUT + node.timers().lease * 3;
+    while !view::observations(node, &node.state()).is_available(id) && Instant::now() < deadline {
         let state = node.state();
         let (mut copies, mut have_expired) = (Vec::new(), true);
         for (group, record) in &state.groups {
@@ -58,10 +59,10 @@ async fn expired_copies(node: &Node, id: NodeId) -> Result<Vec<(GroupName, Gener
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(format!("the node still has its groups, and {STORAGE_ONLY}"))
+    Err(format!("the node still owns its groups; {STORAGE_ONLY}"))
 }
 
-/// The wait until the lease and the gates of a copy have ended.
+/// The time until the lease of an ownership has expired and its gates have closed.
 fn gate_wait(state: &ClusterState, group: &GroupName, id: NodeId, copy: &CopyRecord) -> Result<Wait, String> {
     let profile = state.longest_profile.unwrap_or(state.spec.profile);
     let grace = state.groups.get(group).and_then(|record| record.restart_grace_of(id, copy.generation));
@@ -71,7 +72,7 @@ fn gate_wait(state: &ClusterState, group: &GroupName, id: NodeId, copy: &CopyRec
         match resource.protection {
             Protection::Gate | Protection::Timeouts => wait = wait.max(resource.wait),
             _ if need.exclusive == Exclusive::Gate => {
-                return Err(format!("no gate closes {group}/{}, and {STORAGE_ONLY}", need.resource));
+                return Err(format!("no gate protects {group}/{}; {STORAGE_ONLY}", need.resource));
             }
             _ => {}
         }

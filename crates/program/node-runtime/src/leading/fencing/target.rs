@@ -1,9 +1,9 @@
 //! This node as the target of its own fence devices: it unfences itself, and reports whether `sbd` runs.
 //!
-//! A storage fence needs `on` also while it shows "on". The registration outlasts a reboot, but the agent's own copy of the
-//! key, without which this node cannot fence another, is below `/run`. And a disk that is added to the file is not
-//! registered. So `on` runs once for each start of the daemon and each change of the file. `storage` has the reason why
-//! that cannot undo a fence.
+//! A storage fence needs `on` even while it reports "on". The registration survives a reboot, but the agent's copy of
+//! the key, which this node needs to fence another, is under `/run`. Also, a disk that is added to the device file is
+//! not registered. `on` therefore runs once after each start of the daemon and each change of the file. The `storage`
+//! module explains why this cannot undo a fence.
 
 use super::{devices, records};
 use crate::node::Node;
@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
-/// The file that the unit of `sbd` names.
+/// The PID file that the unit of `sbd` must specify.
 pub(super) const SBD_PID_FILE: &str = "/run/sbd.pid";
 
 /// The interval at which `sbd` and the list of devices are polled. The status of a device is cached for as long.
@@ -30,7 +30,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// A failure to unfence raises an alarm after this time. Shorter ones are normal while the daemon starts.
+/// A failure to unfence raises an alarm after this time. Shorter failures are normal while the daemon starts.
 const ALARM_DELAY: Duration = Duration::from_secs(15);
 
 /// How long unfencing waits for the resources of former ownerships to stop.
@@ -43,16 +43,16 @@ const NOT_CLEAN: &str = "resources may be running here without a lease";
 pub struct FenceTarget {
     /// Whether `sbd` runs here.
     pub(crate) runs_sbd: AtomicBool,
-    /// By storage fence. Locked while an agent runs.
+    /// The registration for each storage fence device. Locked while an agent runs.
     registrations: tokio::sync::Mutex<BTreeMap<AbsolutePath, Registration>>,
 }
 
 /// A successful `on` in this incarnation.
 #[derive(Debug)]
 struct Registration {
-    /// The modification time of the device's file at that time.
+    /// The modification time of the device file when `on` ran.
     modified: Option<SystemTime>,
-    /// When the device last showed "on".
+    /// The time at which the device last reported "on".
     checked_at: Instant,
 }
 
@@ -61,11 +61,11 @@ struct Registration {
 enum UnfenceError {
     /// This node has no access to its storage, so no resource may start.
     Fenced(String),
-    /// It has access, but the `on` for this boot or this version of the file is outstanding.
+    /// This node has access, but `on` has not run since the daemon started or the file changed.
     Outdated(String),
 }
 
-/// Keeps this node unfenced, and its report on `sbd` true. Never returns.
+/// Keeps this node unfenced, and its `sbd` status current. Never returns.
 pub async fn maintain(node: Arc<Node>) {
     let (mut checked, mut due, mut failing_since) = (Vec::new(), Instant::now(), None);
     loop {
@@ -101,7 +101,7 @@ async fn runs_sbd() -> bool {
     tokio::fs::read_to_string(format!("/proc/{pid}/comm")).await.is_ok_and(|name| name.trim() == "sbd")
 }
 
-/// Makes sure that this node has access to its storage. Called before every start of a resource.
+/// Ensures that this node has access to its storage. Called before every start of a resource.
 pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), String> {
     let (state, Some(me)) = (node.state(), node.id()) else { return Ok(()) };
     for path in state.spec.fence(node.name()) {
@@ -115,17 +115,19 @@ pub(crate) async fn unfence(node: &Arc<Node>) -> Result<(), String> {
 impl UnfenceError {
     fn describe(&self, path: &AbsolutePath) -> String {
         match self {
-            Self::Fenced(why) => format!("this node was not unfenced by {path}: {why}"),
-            Self::Outdated(why) => {
+            Self::Fenced(reason) => format!("could not unfence this node with {path}: {reason}"),
+            Self::Outdated(reason) => {
                 format!(
-                    "{path}: `on` has not run on the node since its start or a change of the file, so it may be unable to fence: {why}"
+                    "the node may be unable to fence with {path}, because the `on` action has not run since the daemon \
+                     started or the file changed: {reason}"
                 )
             }
         }
     }
 }
 
-/// Runs `on` of a storage fence if that is needed. Does nothing for other devices, whose files need not be on this node.
+/// Runs `on` of a storage fence if that is needed. Does nothing for other devices, whose files need not be on this
+/// node.
 async fn unfence_by(node: &Arc<Node>, me: NodeId, path: &AbsolutePath) -> Result<(), UnfenceError> {
     let Ok(device) = Device::read(path.as_path()).await else { return Ok(()) };
     if !device.needs_unfencing().await {
@@ -180,7 +182,8 @@ async fn register(node: &Arc<Node>, me: NodeId, device: &Device) -> Result<(), S
     result.and(announce(false).await)
 }
 
-/// A file system that is still mounted from before the fence must not reach its disk again.
+/// Whether all resources are stopped or have a valid lease. A file system that is still mounted from before the fence
+/// must not regain access to its disk.
 fn is_clean(node: &Arc<Node>) -> bool {
     with(node, |runner| runner.runs_only_under_lease(now())) == Some(true)
 }
