@@ -1,12 +1,11 @@
-//! The gate of eBPF: programs at every interface's border and at the cgroups of resources, with a map of
-//! absolute deadlines.
+//! The eBPF gate: programs on the ingress and egress hooks of every interface and on the cgroups of resources, with
+//! maps of absolute deadlines.
 //!
-//! Everything that has to outlive the daemon is held by the kernel: an interface or a cgroup holds its
-//! program, and the program its map. There are no files. A restarted daemon finds its programs where they
-//! are attached, by their name, takes up the map of the first one it finds, and puts its own programs in
-//! place of those that are there, each at once, so that no packet passes in between.
+//! The kernel holds all state that must outlive the daemon: an interface or cgroup references its program, and the
+//! program references its map. Nothing is pinned in bpffs. A restarted daemon finds the attached programs by name,
+//! adopts the map of the first one it finds, and replaces each program atomically, so that no packet passes unchecked.
 //!
-//! Read next: `program.rs`, what the programs do; `border.rs`, how they get to an interface.
+//! See `program.rs` for the programs, and `attachment.rs` for how they are attached to an interface.
 
 pub(crate) mod assembler;
 pub(crate) mod border;
@@ -30,38 +29,39 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Twice the addresses of the largest cluster that the planner is made for. The kernel sets the memory
-/// aside at once, about 80 bytes for each, so that no renewal can fail for want of memory.
+/// Capacity of the address map: twice the number of addresses in the largest cluster that the planner is designed for.
+/// The kernel preallocates the entries (about 80 bytes each), so a renewal cannot fail for lack of memory.
 const ROOM: u32 = 8192;
 
-/// A key is an IPv6 address; an IPv4 one is mapped.
+/// A map key is an IPv6 address. IPv4 addresses are stored in IPv4-mapped form.
 const KEY: u32 = 16;
 
-/// What packets begin with, by the kernel's number of the interface's sort (`ARPHRD_…`): Ethernet and the
-/// loopback; nothing at all (WireGuard, tun), PPP, raw IP, tunnels of IP in IP.
+/// Link types whose packets start with an Ethernet header: `ARPHRD_ETHER`, `ARPHRD_LOOPBACK`.
 const ETHERNET: [u16; 2] = [1, 772];
+/// Link types whose packets start with the IP header: `ARPHRD_NONE` (WireGuard, tun), `ARPHRD_PPP`, `ARPHRD_RAWIP`,
+/// `ARPHRD_TUNNEL`, `ARPHRD_TUNNEL6`, `ARPHRD_SIT`.
 const BARE: [u16; 6] = [65534, 512, 519, 768, 769, 776];
-/// Interfaces that carry no IP: CAN, and the two that watch netlink and vsock.
+/// Link types that carry no IP: `ARPHRD_CAN`, `ARPHRD_NETLINK`, `ARPHRD_VSOCKMON`.
 const WITHOUT_IP: [u16; 3] = [280, 824, 826];
 
-/// The map of this node, and its programs.
+/// This node's deadline map and programs.
 #[derive(Debug)]
 pub(crate) struct BpfGate {
     addresses: Map,
     cgroups: Cgroups,
-    /// Apart, because whoever uses it waits for a lock of the kernel (`look.rs`).
+    /// Locked separately from the deadlines, because its users may block on the RTNL lock (see `scan.rs`).
     borders: Arc<Mutex<Borders>>,
 }
 
-/// The programs, and where they are.
+/// The address programs and their attachments to interfaces.
 #[derive(Debug)]
 pub(crate) struct Borders {
     name: String,
     border: Border,
     route: Netlink,
     programs: Vec<AddressProgram>,
-    /// All programs of an interface, as they were when ours was found in its place. The kernel uses a number once, so a
-    /// look that finds the same numbers need not ask for each of them.
+    /// The IDs of all programs on each hook (interface index and direction) when ours was last verified to be first.
+    /// The kernel does not reuse IDs, so a scan that finds the same list need not inspect each program.
     in_place: HashMap<(u32, Direction), Vec<u32>>,
 }
 
@@ -69,22 +69,23 @@ pub(crate) struct Borders {
 struct AddressProgram {
     direction: Direction,
     framing: Framing,
-    /// Twice the same, so that one can be put before all others while the other one is still there.
+    /// Two instances of the same program, so that one can be attached in front while the other is still attached.
     programs: [Program; 2],
 }
 
-/// With this the names of all gates begin.
+/// Prefix of the program and map names of every node's gate.
 const GATE: &str = "sf_";
 
-/// A name for what is this node's: several nodes may share a network namespace.
+/// Derives this node's program name and tc filter handle. They differ by node, because several nodes may share a
+/// network namespace.
 fn name_of(node: &str) -> (String, u32) {
-    // FNV-1a: short, fixed, and good enough to tell a handful of names apart.
+    // FNV-1a: short, stable across releases, and sufficient to distinguish a few names.
     let hash =
         node.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     (format!("{GATE}{hash:08x}"), hash | 1)
 }
 
-/// The name of the programs of one direction.
+/// The name of the programs for one direction.
 fn program_name(name: &str, direction: Direction) -> String {
     match direction {
         Direction::In => format!("{name}_in"),
@@ -93,22 +94,22 @@ fn program_name(name: &str, direction: Direction) -> String {
 }
 
 impl BpfGate {
-    /// With the map that a former daemon of this node left, if it did.
+    /// Loads the programs. Adopts the map of this node's previous daemon if there is one, or creates a new map.
     pub(crate) fn open_or_adopt(node: &str, without_tcx: bool) -> Result<Self, GateError> {
         let (name, handle) = name_of(node);
         let mut route = Netlink::open(None).map_err(system("open a netlink socket"))?;
-        let interfaces = interfaces::all(&mut route).map_err(system("list the interfaces"))?;
-        let border = if without_tcx {
+        let interfaces = interfaces::all(&mut route).map_err(system("list the network interfaces"))?;
+        let attachment = if without_tcx {
             Border::Clsact(handle)
         } else {
-            // The loopback is always there, and is the first.
-            let any = interfaces.first().map_or(1, |interface| interface.index);
-            Border::of_this_kernel(any, handle).map_err(system("ask which programs are at the loopback"))?
+            // The loopback interface always exists and is listed first.
+            let ifindex = interfaces.first().map_or(1, |interface| interface.index);
+            Border::of_this_kernel(ifindex, handle).map_err(system("query the eBPF programs on the loopback interface"))?
         };
-        let addresses = match adopted(border, &mut route, &interfaces, &name)? {
+        let addresses = match adopted(attachment, &mut route, &interfaces, &name)? {
             Some(map) => map,
             None => {
-                Map::create(MapKind::Hash, KEY, ROOM, &name).map_err(system("make a map of deadlines"))?
+                Map::create(MapKind::Hash, KEY, ROOM, &name).map_err(system("create the eBPF deadline map"))?
             }
         };
         let mut programs = Vec::new();
@@ -118,28 +119,28 @@ impl BpfGate {
                 let load = || {
                     call::load(ProgramKind::Interface, &code, &program_name(&name, direction))
                         .and_then(call::described)
-                        .map_err(system("load the program of an address"))
+                        .map_err(system("load the eBPF program for addresses"))
                 };
                 programs.push(AddressProgram { direction, framing, programs: [load()?, load()?] });
             }
         }
         let cgroups = Cgroups::new(&name);
-        let borders =
-            Arc::new(Mutex::new(Borders { name, border, route, programs, in_place: HashMap::new() }));
-        Ok(Self { addresses, cgroups, borders })
+        let interface_programs =
+            Arc::new(Mutex::new(Borders { name, border: attachment, route, programs, in_place: HashMap::new() }));
+        Ok(Self { addresses, cgroups, borders: interface_programs })
     }
 
-    /// The programs at the interfaces.
+    /// A shared handle to the interface attachments.
     pub(crate) fn borders(&self) -> Arc<Mutex<Borders>> {
         self.borders.clone()
     }
 
-    /// Puts programs back at cgroups where somebody took them away; at how many.
+    /// Reattaches cgroup programs that were detached externally. Returns the number of repaired cgroups.
     pub(crate) fn mend_cgroups(&mut self) -> usize {
         self.cgroups.mend()
     }
 
-    /// Writes a deadline.
+    /// Sets the deadline of an address.
     pub(crate) fn set(&self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
         self.addresses.set(&key(address), deadline_boot_ns).map_err(|error| {
             if is(&error, Errno::TOOBIG) {
@@ -149,12 +150,12 @@ impl BpfGate {
         })
     }
 
-    /// Gates an address no longer.
+    /// Stops gating an address, so that its packets pass.
     pub(crate) fn remove(&self, address: IpAddr) -> Result<(), GateError> {
         self.addresses.remove(&key(address)).map_err(system(format!("remove the gate of {address}")))
     }
 
-    /// All gated addresses.
+    /// All gated addresses with their deadlines, sorted by address.
     pub(crate) fn standing(&self) -> Result<Vec<Standing>, GateError> {
         let read = || -> io::Result<Vec<Standing>> {
             let mut all = Vec::new();
@@ -166,28 +167,28 @@ impl BpfGate {
                     all.push(Standing { address, deadline_boot_ns });
                 }
             }
-            all.sort_by_key(|standing| standing.address);
+            all.sort_by_key(|entry| entry.address);
             Ok(all)
         };
-        read().map_err(system("read the map of deadlines"))
+        read().map_err(system("read the eBPF deadline map"))
     }
 
-    /// Writes the deadline of the processes in a cgroup.
+    /// Sets the deadline of a cgroup.
     pub(crate) fn set_cgroup(&mut self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
         self.cgroups.set(path, deadline_boot_ns)
     }
 
-    /// The deadline of the processes in a cgroup, if it is gated.
+    /// The deadline of a cgroup, or `None` if it is not gated.
     pub(crate) fn cgroup(&mut self, path: &Path) -> Result<Option<u64>, GateError> {
         self.cgroups.deadline(path)
     }
 
-    /// Gates the processes in a cgroup no longer.
+    /// Stops gating a cgroup.
     pub(crate) fn remove_cgroup(&mut self, path: &Path) -> Result<(), GateError> {
         self.cgroups.remove(path)
     }
 
-    /// Takes everything away, from all interfaces and from the cgroups that this value was told of.
+    /// Detaches the programs from all interfaces and from the cgroups that this value knows.
     pub(crate) fn dismantle(self) -> Result<(), GateError> {
         self.borders.lock().unwrap_or_else(PoisonError::into_inner).take_away()?;
         self.cgroups.remove_all()
@@ -195,15 +196,15 @@ impl BpfGate {
 }
 
 impl Borders {
-    /// Puts the programs where they are not: at new interfaces, and where somebody took them away.
+    /// Attaches the programs where they are missing or no longer first: on new interfaces and after external changes.
     pub(crate) fn cover(&mut self) -> Result<Coverage, GateError> {
         let mut coverage = Coverage::default();
-        let interfaces = interfaces::all(&mut self.route).map_err(system("list the interfaces"))?;
-        self.in_place.retain(|(index, _), _| interfaces.iter().any(|one| one.index == *index));
+        let interfaces = interfaces::all(&mut self.route).map_err(system("list the network interfaces"))?;
+        self.in_place.retain(|(index, _), _| interfaces.iter().any(|interface| interface.index == *index));
         for interface in interfaces {
             let Some(framing) = framing(interface.kind) else {
                 if interface.is_up && !WITHOUT_IP.contains(&interface.kind) {
-                    let why = format!("packets of interfaces of sort {} are not understood", interface.kind);
+                    let why = format!("the lease gate does not support link type {}", interface.kind);
                     coverage.uncovered.push(Uncovered { interface: interface.name, why });
                 }
                 continue;
@@ -211,10 +212,10 @@ impl Borders {
             match self.cover_one(&interface, framing) {
                 Ok(true) => coverage.added.push(interface.name),
                 Ok(false) => {}
-                // It has gone meanwhile.
+                // The interface was removed in the meantime.
                 Err(error) if is(&error, Errno::NODEV) => {}
                 Err(error) => {
-                    let why = system(format!("put a program at {}", interface.name))(error).to_string();
+                    let why = system(format!("attach an eBPF program to {}", interface.name))(error).to_string();
                     coverage.uncovered.push(Uncovered { interface: interface.name, why });
                 }
             }
@@ -222,50 +223,51 @@ impl Borders {
         Ok(coverage)
     }
 
+    /// Ensures that our program runs first in both directions. Returns whether a program had to be attached.
     fn cover_one(&mut self, interface: &Interface, framing: Framing) -> io::Result<bool> {
-        let (border, mut added) = (self.border, false);
+        let (attachment, mut added) = (self.border, false);
         for own in self.programs.iter().filter(|own| own.framing == framing) {
-            let place = (interface.index, own.direction);
-            let listed = border.listed(interface, own.direction)?;
-            if listed.is_some() && self.in_place.get(&place) == listed.as_ref() {
+            let hook = (interface.index, own.direction);
+            let listed = attachment.listed(interface, own.direction)?;
+            if listed.is_some() && self.in_place.get(&hook) == listed.as_ref() {
                 continue;
             }
-            self.in_place.remove(&place);
+            self.in_place.remove(&hook);
             let name = program_name(&self.name, own.direction);
-            let there = border.find(&mut self.route, interface, own.direction, &name)?;
-            let is_there = |program: &Program| there.iter().any(|found| found.program.id == program.id);
-            let first = there.first().filter(|found| found.is_first);
+            let attached = attachment.find(&mut self.route, interface, own.direction, &name)?;
+            let is_attached = |program: &Program| attached.iter().any(|found| found.program.id == program.id);
+            let first = attached.first().filter(|found| found.is_first);
             if !first.is_some_and(|first| own.programs.iter().any(|program| program.id == first.program.id)) {
-                let [one, other] = &own.programs;
-                let new = if is_there(one) { other } else { one };
-                let instead_of = first.map(|first| &first.program);
-                border.attach(&mut self.route, interface, own.direction, new, instead_of)?;
+                let [first_instance, second_instance] = &own.programs;
+                let new = if is_attached(first_instance) { second_instance } else { first_instance };
+                let replaced = first.map(|first| &first.program);
+                attachment.attach(&mut self.route, interface, own.direction, new, replaced)?;
                 added = true;
             }
-            // One that is not the first any more, because another program was put before it.
-            for old in there.iter().filter(|found| !found.is_first) {
-                border.detach(&mut self.route, interface, own.direction, &old.program)?;
+            // Detach instances that another program has displaced from the first position.
+            for old in attached.iter().filter(|found| !found.is_first) {
+                attachment.detach(&mut self.route, interface, own.direction, &old.program)?;
             }
-            if let Some(listed) = listed.filter(|_| matches!(&there[..], [one] if one.is_first)) {
-                self.in_place.insert(place, listed);
+            if let Some(listed) = listed.filter(|_| matches!(&attached[..], [only] if only.is_first)) {
+                self.in_place.insert(hook, listed);
             }
         }
         Ok(added)
     }
 
     fn take_away(&mut self) -> Result<(), GateError> {
-        for interface in interfaces::all(&mut self.route).map_err(system("list the interfaces"))? {
+        for interface in interfaces::all(&mut self.route).map_err(system("list the network interfaces"))? {
             for direction in Direction::BOTH {
                 let name = program_name(&self.name, direction);
-                let taken =
+                let detached =
                     self.border.find(&mut self.route, &interface, direction, &name).and_then(|found| {
                         found.iter().try_for_each(|found| {
                             self.border.detach(&mut self.route, &interface, direction, &found.program)
                         })
                     });
-                match taken {
+                match detached {
                     Err(error) if !is(&error, Errno::NODEV) => {
-                        return Err(system(format!("take a program away from {}", interface.name))(error));
+                        return Err(system(format!("detach an eBPF program from {}", interface.name))(error));
                     }
                     _ => {}
                 }
@@ -275,22 +277,22 @@ impl Borders {
     }
 }
 
-/// The map of the first program of ours that is attached anywhere.
+/// Returns the map of the first of this node's programs that is attached to any interface.
 fn adopted(
-    border: Border,
+    attachment: Border,
     route: &mut Netlink,
     interfaces: &[Interface],
     name: &str,
 ) -> Result<Option<Map>, GateError> {
     for interface in interfaces {
         for direction in Direction::BOTH {
-            let find = border.find(route, interface, direction, &program_name(name, direction));
+            let find = attachment.find(route, interface, direction, &program_name(name, direction));
             let found = match find {
                 Err(error) if is(&error, Errno::NODEV) => Vec::new(),
-                other => other.map_err(system(format!("read the programs at {}", interface.name)))?,
+                other => other.map_err(system(format!("list the eBPF programs on {}", interface.name)))?,
             };
             if let Some(id) = found.first().and_then(|found| found.program.maps.first().copied()) {
-                let map = call::map(id).map_err(system("take up the map of deadlines"))?;
+                let map = call::map(id).map_err(system("adopt the existing eBPF deadline map"))?;
                 if map.key_bytes() == KEY as usize {
                     return Ok(Some(map));
                 }

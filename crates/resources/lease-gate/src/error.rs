@@ -5,43 +5,43 @@ use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-/// A gate cannot be opened, closed or put up.
+/// A gate could not be installed, opened or closed.
 #[derive(Debug, thiserror::Error)]
 pub enum GateError {
-    /// This machine permits no gate of any sort. The group falls back to its process bound.
-    #[error("this machine permits no lease gate: {0}")]
+    /// No gate backend is permitted on this machine. Groups fall back to their process bound.
+    #[error("no lease gate is available on this machine: {0}")]
     NotPermitted(String),
-    /// The kernel refused.
+    /// A system call failed.
     #[error("cannot {what}: {source}{}", next(source))]
     System {
-        /// What was to be done, on what.
+        /// The failed action and its object, phrased to follow "cannot".
         what: String,
-        /// The kernel's word.
+        /// The system error.
         #[source]
         source: io::Error,
     },
-    /// What was to be written into nftables came when the address was closed already, or its grant over:
-    /// nothing was opened.
+    /// An nftables update arrived after the address had closed or its lease grant had expired. The gate stays closed.
     #[error(
-        "the gate of {address} had closed, or its grant had ended, before that was written; it stays closed: \
-         open it with a new grant"
+        "the gate of {address} closed, or its lease grant expired, before the update was applied; the gate stays \
+         closed and must be opened with a new grant"
     )]
     Expired {
         /// The gated address.
         address: IpAddr,
     },
-    /// There are more addresses than the gate has room for.
+    /// The address map is full.
     #[error(
-        "the gate has no room for {address}: it holds {room} addresses; remove some that this node may not own"
+        "cannot gate {address}: the lease gate has reached its limit of {room} addresses; remove addresses that this \
+         node is not allowed to own"
     )]
     Full {
-        /// Which one was too many.
+        /// The address that could not be added.
         address: IpAddr,
-        /// How many it holds.
+        /// The capacity of the map.
         room: u32,
     },
-    /// No cgroup of version 2 is at that path.
-    #[error("{} is no cgroup of version 2: {source}; see `grep cgroup2 /proc/mounts`", path.display())]
+    /// The path is not a cgroup v2 directory.
+    #[error("{} is not a cgroup v2 directory: {source}; see `grep cgroup2 /proc/mounts`", path.display())]
     NoCgroup {
         /// The path.
         path: PathBuf,
@@ -49,34 +49,34 @@ pub enum GateError {
         #[source]
         source: io::Error,
     },
-    /// Processes can be gated only where eBPF is permitted.
-    #[error("processes can be gated only with eBPF, and this gate is one of nftables: {0}")]
+    /// Cgroups can be gated only with eBPF. Contains the path of the cgroup.
+    #[error("cannot gate the cgroup {0}: gating processes requires eBPF, but the lease gate uses nftables")]
     NoCgroupGate(String),
 }
 
-/// The error of a system call.
+/// Returns a function that wraps an `io::Error` in [`GateError::System`].
 pub(crate) fn system(what: impl Into<String>) -> impl FnOnce(io::Error) -> GateError {
     let what = what.into();
     |source| GateError::System { what, source }
 }
 
-/// Whether the kernel said just that.
+/// Whether `error` has this error number.
 pub(crate) fn is(error: &io::Error, errno: Errno) -> bool {
     Errno::from_io_error(error) == Some(errno)
 }
 
-/// What to do about it, where that is known.
+/// The remedy to append to the message of a system error, or an empty string.
 fn next(error: &io::Error) -> &'static str {
     match Errno::from_io_error(error) {
         Some(Errno::PERM | Errno::ACCESS) => {
             "; run the daemon as root, or with CAP_NET_ADMIN, CAP_BPF and CAP_SYS_ADMIN"
         }
-        Some(Errno::NOMEM | Errno::NOBUFS) => "; free some memory, and try again",
+        Some(Errno::NOMEM | Errno::NOBUFS) => "; free some memory and try again",
         Some(Errno::OPNOTSUPP | Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT | Errno::NOSYS) => {
-            "; this kernel lacks it: install a newer one, or one that was built with it"
+            "; the kernel lacks this feature, so install a newer kernel or one that was built with it"
         }
         Some(Errno::EXIST) => {
-            "; somebody else's filter has that place: see `tc filter show dev INTERFACE ingress`"
+            "; another program's filter is in the way (see `tc filter show dev INTERFACE ingress`)"
         }
         _ => "",
     }

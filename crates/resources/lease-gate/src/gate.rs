@@ -1,4 +1,4 @@
-//! The gate as the daemon has it: one value, whatever it is made of.
+//! The public interface of the lease gate, independent of its backend (eBPF or nftables).
 
 use crate::bpf::BpfGate;
 use crate::error::GateError;
@@ -10,14 +10,13 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::PoisonError;
 
-/// Lets packets of clustered addresses, and of the processes of resources, pass until their deadlines.
+/// Passes the packets of virtual IPs, and of the processes of resources, until their deadlines.
 ///
-/// What is set stays in force when this value is dropped, when its process ends, and when it is frozen: the
-/// kernel closes by itself. Only [`Gate::remove`], [`Gate::remove_cgroup`] and [`Gate::dismantle`] take
-/// anything away. There is one such value for each node, in one process: the daemon holds the lock of its
-/// data directory.
+/// Deadlines stay in force when this value is dropped and when its process exits or is frozen: the kernel closes the
+/// gate by itself. Only [`Gate::remove`], [`Gate::remove_cgroup`] and [`Gate::uninstall`] stop the gating. Each node
+/// has one `Gate` in one process, because the daemon holds the lock on its data directory.
 ///
-/// Calls act on the network namespace of the calling thread, which has to be the same each time.
+/// Methods act on the network namespace of the calling thread, which must be the same for every call.
 #[derive(Debug)]
 pub struct Gate(Made);
 
@@ -27,106 +26,110 @@ enum Made {
     OfNftables(NftGate),
 }
 
-/// The mechanism of a gate, which decides what it promises.
+/// The backend of a gate, which determines its guarantee.
+///
+/// In the bounds below, D is the delay between the last lease grant and a takeover, L is the lease duration, ρ is the
+/// maximum clock drift, and ε is the maximum time for which a packet stays in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Deadlines are absolute: a late write opens nothing. A takeover may follow
-    /// D ≥ (1+ρ)·[ L/(1−ρ) + ε ] after the last grant.
+    /// Deadlines are absolute, so a delayed write cannot open the gate. A takeover is safe after
+    /// D ≥ (1+ρ)·[ L/(1−ρ) + ε ].
     Bpf,
-    /// Times count from the write. One that comes late is refused, but one that comes just in time may keep an
-    /// address open for another lease: D ≥ (1+ρ)·[ 2L/(1−ρ) + ε ]. It counts only where `nft flush ruleset`
-    /// cannot open it: if it is not [`Gate::is_flushable`], and a [`Keeper`](crate::Keeper) holds its socket.
+    /// Timeouts are relative to the write. A write after expiry is rejected, but one just before expiry may keep an
+    /// address open for another lease duration: D ≥ (1+ρ)·[ 2L/(1−ρ) + ε ]. The cluster may rely on this gate only if
+    /// `nft flush ruleset` cannot open it: [`Gate::is_flushable`] is false and a [`Keeper`](crate::Keeper) holds its
+    /// socket.
     Nftables,
 }
 
-/// Which sort of gate to open.
+/// Selects the backend of a gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Choice {
-    /// The best that this machine permits.
+    /// The strongest backend that this machine permits.
     #[default]
     Best,
-    /// Of eBPF, by filters of traffic control also where the kernel has the newer way to an interface.
+    /// eBPF attached as tc filters (clsact), even if the kernel supports tcx.
     BpfByTrafficControl,
-    /// Of nftables, also where eBPF is permitted.
+    /// nftables, even if eBPF is permitted.
     Nftables,
 }
 
-/// A gated address, and until when it is open.
+/// A gated address and its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
-    /// The address.
+    /// The gated address.
     pub address: IpAddr,
-    /// Its packets pass before this moment, on CLOCK_BOOTTIME; zero: it is closed.
+    /// Packets pass until this `CLOCK_BOOTTIME` value, in nanoseconds. Zero means closed.
     pub deadline_boot_ns: u64,
 }
 
-/// Where the gate is.
+/// The result of attaching the gate to all interfaces.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[must_use = "an interface that is not covered is open"]
+#[must_use = "packets pass unchecked on an uncovered interface"]
 pub struct Coverage {
-    /// Interfaces that were covered by this call.
+    /// Interfaces to which this call attached the gate.
     pub added: Vec<String>,
-    /// Interfaces that are not covered. While there is one, nothing is gate-exclusive on this node.
+    /// Interfaces without a gate. While there is one, the gate guarantees no exclusivity on this node.
     pub uncovered: Vec<Uncovered>,
-    /// How many gated cgroups had lost their program, and have it again.
+    /// The number of gated cgroups whose program had been detached and was reattached.
     pub cgroups_mended: usize,
 }
 
-/// An interface that packets pass whatever the deadlines are.
+/// An interface without a gate, on which packets pass regardless of deadlines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Uncovered {
-    /// Its name.
+    /// The interface name.
     pub interface: String,
-    /// Why, and what to do, in words.
+    /// The reason and the remedy, for display.
     pub why: String,
 }
 
-/// Takes over what a former daemon left that was not permitted eBPF: it would keep the addresses closed. The
-/// table goes only when the programs are everywhere.
-fn replace_nftables(gate: &mut BpfGate, node: &str, held: Option<OwnedFd>) -> Result<(), GateError> {
-    let Some(mut old) = NftGate::left(node, held)? else { return Ok(()) };
-    for standing in old.standing()? {
-        gate.set(standing.address, standing.deadline_boot_ns)?;
+/// Migrates the nftables gate of a previous daemon that could not use eBPF. Left in place, its table would keep the
+/// addresses closed. The table is deleted only if the eBPF programs cover every interface.
+fn replace_nftables(gate: &mut BpfGate, node: &str, owner_socket: Option<OwnedFd>) -> Result<(), GateError> {
+    let Some(mut old) = NftGate::left(node, owner_socket)? else { return Ok(()) };
+    for entry in old.standing()? {
+        gate.set(entry.address, entry.deadline_boot_ns)?;
     }
-    let covered = gate.borders().lock().unwrap_or_else(PoisonError::into_inner).cover()?;
-    if covered.uncovered.is_empty() { old.dismantle() } else { Ok(()) }
+    let coverage = gate.borders().lock().unwrap_or_else(PoisonError::into_inner).cover()?;
+    if coverage.uncovered.is_empty() { old.dismantle() } else { Ok(()) }
 }
 
-/// What no gate of eBPF sees.
+/// Traffic that the eBPF gate does not filter.
 const HOLES_OF_BPF: [&str; 3] = [
-    "frames that go around traffic control: of sockets with PACKET_QDISC_BYPASS, AF_XDP, pktgen, and what XDP or \
-     a network card forwards by itself",
-    "an interface that appears while the daemon stands still, until it goes on",
-    "of processes: sockets made outside of their cgroup and handed in, raw frames, what the kernel sends by itself",
+    "frames that bypass traffic control: PACKET_QDISC_BYPASS sockets, AF_XDP, pktgen, and frames forwarded by XDP or \
+     by the network card",
+    "an interface that is created while the daemon is stalled, until the daemon resumes",
+    "for cgroup gates: sockets created outside the cgroup and passed in, raw frames, and packets sent by the kernel",
 ];
 
-/// What no gate of nftables sees.
+/// Traffic that the nftables gate does not filter.
 const HOLES_OF_NFTABLES: [&str; 3] = [
-    "frames of raw sockets that carry the tag of a VLAN or name another protocol than theirs, AF_XDP, pktgen",
-    "an interface that appears while the daemon stands still, until it goes on",
+    "frames from raw sockets that carry a VLAN tag or declare the wrong protocol, AF_XDP, and pktgen",
+    "an interface that is created while the daemon is stalled, until the daemon resumes",
     "processes: only addresses are gated",
 ];
 
-/// Where the kernel knows no owner of a table that persists.
+/// Applies if the kernel does not support tables that are both owned and persistent.
 const HOLE_WITHOUT_OWNER: &str =
-    "`nft flush ruleset`, until the daemon puts the table back (kernel 6.9 keeps it)";
-/// Where it does.
-const HOLE_WITHOUT_KEEPER: &str = "`nft flush ruleset` after both the daemon and the keeper of its table were killed, until the addresses go \
-     by themselves";
+    "`nft flush ruleset`, until the daemon restores the table (kernel 6.9 and later preserve the table)";
+/// Applies if the table is owned and persistent.
+const HOLE_WITHOUT_KEEPER: &str = "`nft flush ruleset` after both the daemon and the gate keeper were killed, until \
+     the address lifetimes expire";
 
 impl Gate {
-    /// Opens the gate of this node, or takes over the one that its former daemon left, as it stands: what is
-    /// open stays open, until when it was. Then it is put at every interface ([`Gate::cover`]).
+    /// Creates this node's gate, or adopts the gate of its previous daemon with all deadlines unchanged. Then attaches
+    /// the gate to every interface ([`Gate::ensure_coverage`]).
     ///
-    /// `held` is the copy of the socket that [`Gate::held`] gave, if the former gate had one.
+    /// `owner_socket` is the result of [`Gate::clone_owner_socket`] on the previous gate, if it had such a socket.
     ///
     /// # Errors
-    /// [`GateError::NotPermitted`] with the reasons, if this machine permits no gate: groups fall back to
-    /// the bound of their processes. [`GateError::System`] if the kernel refuses a step.
+    /// [`GateError::NotPermitted`], with the reasons, if no backend is permitted; groups then fall back to their
+    /// process bound. [`GateError::System`] if a system call fails.
     pub fn open_or_adopt(
         node: &str,
         choice: Choice,
-        held: Option<OwnedFd>,
+        owner_socket: Option<OwnedFd>,
     ) -> Result<(Self, Coverage), GateError> {
         let permits = probe::probe();
         let bpf = permits.addresses.is_ok() && choice != Choice::Nftables;
@@ -134,11 +137,11 @@ impl Gate {
         let mut gate = if bpf {
             let mut gate = BpfGate::open_or_adopt(node, choice == Choice::BpfByTrafficControl)?;
             if permits.nftables.is_ok() {
-                replace_nftables(&mut gate, node, held)?;
+                replace_nftables(&mut gate, node, owner_socket)?;
             }
             Self(Made::OfBpf(gate))
         } else if nftables {
-            Self(Made::OfNftables(NftGate::open_or_adopt(node, held)?))
+            Self(Made::OfNftables(NftGate::open_or_adopt(node, owner_socket)?))
         } else {
             return Err(GateError::NotPermitted(permits.to_string().replace('\n', "; ")));
         };
@@ -146,7 +149,7 @@ impl Gate {
         Ok((gate, coverage))
     }
 
-    /// What it is made of.
+    /// The backend in use.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self.0 {
@@ -155,7 +158,7 @@ impl Gate {
         }
     }
 
-    /// What this gate does not see, in words for `explain`.
+    /// Describes the cases in which this gate does not filter traffic, for display.
     #[must_use]
     pub fn holes(&self) -> Vec<&'static str> {
         match &self.0 {
@@ -167,10 +170,10 @@ impl Gate {
         }
     }
 
-    /// What looks where this gate is missing, apart from it.
+    /// Creates a scanner that finds interfaces without the gate. The scanner does not borrow the gate.
     ///
     /// # Errors
-    /// If the kernel gives no socket for it.
+    /// If a netlink socket cannot be opened.
     pub fn looker(&self) -> Result<Looker, GateError> {
         match &self.0 {
             Made::OfBpf(gate) => Ok(Looker::of_bpf(gate.borders())),
@@ -178,38 +181,38 @@ impl Gate {
         }
     }
 
-    /// Puts the gate where a look has just found that it is not: at new interfaces, and where somebody took it
-    /// away. Idempotent, and cheap where nothing changed: look on word of [`crate::Watch`], and every second.
+    /// Completes a scan that was just taken: installs the gate on new interfaces and wherever it was removed. This is
+    /// idempotent, and cheap if nothing changed. Scan after each [`crate::NetlinkWatch`] event, and every second.
     ///
     /// # Errors
-    /// If the kernel refuses to say what is there. An interface that cannot be covered is no error, but in the
-    /// answer.
-    pub fn covered(&mut self, look: Look) -> Result<Coverage, GateError> {
-        match (&mut self.0, look.0) {
+    /// If the kernel's state cannot be read. An interface that cannot be covered is not an error; it is listed in
+    /// [`Coverage::uncovered`].
+    pub fn covered(&mut self, scan: Look) -> Result<Coverage, GateError> {
+        match (&mut self.0, scan.0) {
             (Made::OfBpf(gate), Seen::OfBpf(coverage)) => {
                 Ok(Coverage { cgroups_mended: gate.mend_cgroups(), ..coverage })
             }
             (Made::OfNftables(gate), Seen::OfNftables(interfaces)) => gate.cover(interfaces),
-            // Of another gate: nothing is known of this one's.
+            // The scan belongs to a gate with another backend, so it does not describe this gate.
             (_, _) => self.cover(),
         }
     }
 
-    /// Looks, and covers what is not: both at once, for who may wait.
+    /// Scans the interfaces and applies the result in one call. May block on the RTNL lock.
     ///
     /// # Errors
-    /// As [`Looker::look`] and [`Gate::covered`].
+    /// As for [`InterfaceScanner::scan`] and [`Gate::apply_scan`].
     pub fn cover(&mut self) -> Result<Coverage, GateError> {
-        let look = self.looker()?.look()?;
-        self.covered(look)
+        let scan = self.looker()?.look()?;
+        self.covered(scan)
     }
 
-    /// Lets the packets of an address pass until this moment on CLOCK_BOOTTIME (a grant's s + L), and gates
-    /// the address, if it was not gated. A moment that has passed closes it.
+    /// Passes the packets of an address until the given `CLOCK_BOOTTIME` deadline (s + L for a grant requested at s),
+    /// and starts gating the address if necessary. A deadline in the past closes the gate.
     ///
     /// # Errors
-    /// [`GateError::Full`]; [`GateError::Expired`] from a gate of nftables that had closed, or whose opening came
-    /// too late: [`Gate::close`] it and begin again; or the kernel's refusal. The address is then as it was.
+    /// [`GateError::Full`] or [`GateError::System`]. With nftables, [`GateError::Expired`] if the gate had already
+    /// closed or the opening came too late: call [`Gate::close`] and start again. On error, the deadline is unchanged.
     pub fn set(&mut self, address: IpAddr, deadline_boot_ns: u64) -> Result<(), GateError> {
         let address = address.to_canonical();
         match &mut self.0 {
@@ -218,20 +221,20 @@ impl Gate {
         }
     }
 
-    /// Gates an address, and lets none of its packets pass.
+    /// Gates an address and drops all of its packets.
     ///
     /// # Errors
-    /// As [`Gate::set`].
+    /// As for [`Gate::set_deadline`].
     pub fn close(&mut self, address: IpAddr) -> Result<(), GateError> {
         self.set(address, 0)
     }
 
-    /// Gates an address no longer: its packets pass. For when it is confirmed that nothing of the group runs
-    /// here and the address is gone: this node's containers and guests reach its owner then. (A closed
-    /// address is closed also for what this node forwards.)
+    /// Stops gating an address, so that its packets pass. Call this only after confirming that the group has stopped on
+    /// this node and the address has been removed. The node's containers and guests can then reach the new owner; a
+    /// closed gate also drops the packets that this node forwards.
     ///
     /// # Errors
-    /// The kernel's refusal.
+    /// [`GateError::System`] if a system call fails.
     pub fn remove(&mut self, address: IpAddr) -> Result<(), GateError> {
         let address = address.to_canonical();
         match &mut self.0 {
@@ -240,10 +243,10 @@ impl Gate {
         }
     }
 
-    /// All gated addresses, and until when each is open.
+    /// All gated addresses with their deadlines.
     ///
     /// # Errors
-    /// If the kernel does not tell.
+    /// If the entries cannot be read from the kernel.
     pub fn standing(&mut self) -> Result<Vec<Standing>, GateError> {
         match &mut self.0 {
             Made::OfBpf(gate) => gate.standing(),
@@ -251,28 +254,28 @@ impl Gate {
         }
     }
 
-    /// Lets every packet of the processes in a cgroup (its folder), and below it, pass until this moment, and
-    /// gates it, if it was not gated. A moment that has passed closes it. Processes have to be started in the
-    /// cgroup: sockets that they bring along are not gated.
+    /// Passes the packets of all processes in the cgroup directory `path` and its descendants until the deadline, and
+    /// starts gating the cgroup if necessary. A deadline in the past closes the gate. Processes must be started inside
+    /// the cgroup: sockets created before they joined it are not gated.
     ///
     /// # Errors
-    /// [`GateError::NoCgroup`]; [`GateError::NoCgroupGate`] from a gate of nftables; or the kernel's refusal.
+    /// [`GateError::NoCgroup`], [`GateError::System`], or [`GateError::NoCgroupGate`] with nftables.
     pub fn set_cgroup(&mut self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
         self.of_bpf(path)?.set_cgroup(path, deadline_boot_ns)
     }
 
-    /// Until when the processes in a cgroup may send and receive, if they are gated, also by a former daemon.
+    /// The deadline of a cgroup, or `None` if it is not gated. Also finds a gate that a previous daemon installed.
     ///
     /// # Errors
-    /// As [`Gate::set_cgroup`].
+    /// As for [`Gate::set_cgroup_deadline`].
     pub fn cgroup(&mut self, path: &Path) -> Result<Option<u64>, GateError> {
         self.of_bpf(path)?.cgroup(path)
     }
 
-    /// Gates the processes in a cgroup no longer. One that is gone has no gate.
+    /// Stops gating a cgroup. A cgroup that no longer exists is not an error.
     ///
     /// # Errors
-    /// As [`Gate::set_cgroup`].
+    /// As for [`Gate::set_cgroup_deadline`].
     pub fn remove_cgroup(&mut self, path: &Path) -> Result<(), GateError> {
         self.of_bpf(path)?.remove_cgroup(path)
     }
@@ -284,8 +287,8 @@ impl Gate {
         }
     }
 
-    /// Whether `nft flush ruleset` opens it, whoever holds its socket: one of nftables, on a kernel that is too
-    /// old.
+    /// Whether `nft flush ruleset` opens the gate even while its socket is held. This is true of the nftables backend
+    /// before Linux 6.9.
     #[must_use]
     pub fn is_flushable(&self) -> bool {
         match &self.0 {
@@ -294,12 +297,12 @@ impl Gate {
         }
     }
 
-    /// A copy of the socket that owns the table of nftables; nothing, for a gate of eBPF. As long as anybody
-    /// has one, `nft flush ruleset` leaves the table alone. So a process apart from the daemon, a
-    /// [`Keeper`](crate::Keeper), should hold it, and a restarted daemon needs it for [`Gate::open_or_adopt`].
+    /// Duplicates the netlink socket that owns the nftables table; `None` for eBPF. While any process holds the socket,
+    /// `nft flush ruleset` skips the table. A separate process, the [`Keeper`](crate::Keeper), should therefore hold
+    /// it, and a restarted daemon must pass it to [`Gate::open_or_adopt`].
     ///
     /// # Errors
-    /// If it cannot be copied.
+    /// If the descriptor cannot be duplicated.
     pub fn held(&self) -> Result<Option<OwnedFd>, GateError> {
         match &self.0 {
             Made::OfBpf(_) => Ok(None),
@@ -307,10 +310,10 @@ impl Gate {
         }
     }
 
-    /// Takes everything of this node away: nothing is gated any more. For when the node leaves its cluster.
+    /// Removes this node's gate completely, so that nothing is gated. Used when the node leaves its cluster.
     ///
     /// # Errors
-    /// The kernel's refusal; some of it may be there still, and another try finds it.
+    /// If a system call fails. Parts of the gate may remain; another attempt finds and removes them.
     pub fn dismantle(self) -> Result<(), GateError> {
         match self.0 {
             Made::OfBpf(gate) => gate.dismantle(),

@@ -1,15 +1,14 @@
-//! Finds out whether this machine is a virtual one: its hypervisor may stop its clocks, and with them every
-//! gate that closes at a time.
+//! Detects whether this is a virtual machine. A hypervisor can pause a guest's clocks, which delays every deadline.
 //!
-//! On x86, the processor says so. Elsewhere the firmware does: in its tables (SMBIOS, which the kernel calls
-//! DMI) or in its device tree. All are asked on every machine, because a hypervisor can hide each of them.
-//! A machine that is taken for a guest only waits longer; a guest that is taken for a real machine may act
-//! after its lease. So a machine about which nothing is known counts as a guest.
+//! On x86, a CPU flag indicates a hypervisor. Elsewhere the firmware does, in the SMBIOS (DMI) tables or the device
+//! tree. All sources are checked on every machine, because a hypervisor can hide any of them. Mistaking a physical
+//! machine for a guest only delays takeovers, whereas a guest mistaken for a physical machine may act after its lease
+//! has expired. A machine for which no source is available therefore counts as a guest.
 
 use std::fs;
 use std::path::Path;
 
-/// Makers and products of virtual machines, as their firmware names them.
+/// DMI vendor and product names of virtual machines.
 const PRODUCTS: [&str; 16] = [
     "Alibaba Cloud ECS",
     "Amazon EC2",
@@ -29,10 +28,10 @@ const PRODUCTS: [&str; 16] = [
     "Xen",
 ];
 
-/// Boards that only hypervisors have, as their device trees name them.
+/// Prefixes of device tree `compatible` strings that only virtual boards have.
 const BOARDS: [&str; 3] = ["linux,dummy-virt", "qemu,", "xen,xenvm"];
 
-/// Whether a hypervisor runs this machine.
+/// Whether this machine runs under a hypervisor.
 #[must_use]
 pub fn is_guest() -> bool {
     is_guest_at(Path::new("/"))
@@ -46,21 +45,21 @@ fn is_guest_at(root: &Path) -> bool {
     known.contains(&Some(true)) || known.iter().all(Option::is_none)
 }
 
-/// On x86, processors have flags, and each hypervisor sets the one that says so.
+/// Checks the x86 CPU flag `hypervisor`. Like the other checks, returns `None` if its source is unavailable.
 fn processor(root: &Path) -> Option<bool> {
-    let about = fs::read_to_string(root.join("proc/cpuinfo")).ok()?;
-    let flags = about.lines().find(|line| line.starts_with("flags"))?;
+    let cpuinfo = fs::read_to_string(root.join("proc/cpuinfo")).ok()?;
+    let flags = cpuinfo.lines().find(|line| line.starts_with("flags"))?;
     Some(flags.split_whitespace().any(|flag| flag == "hypervisor"))
 }
 
 fn firmware_tables(root: &Path) -> Option<bool> {
-    // The second byte of the extended characteristics of the BIOS has a bit for it.
+    // BIOS Characteristics Extension Byte 2 of the SMBIOS type 0 structure has a "virtual machine" bit.
     const CHARACTERISTICS: usize = 0x13;
     const IS_VIRTUAL: u8 = 1 << 4;
     let bios = fs::read(root.join("sys/firmware/dmi/entries/0-0/raw")).unwrap_or_default();
-    // The structure's own length is its second byte; after it come texts.
-    let has_it = bios.get(1).is_some_and(|length| usize::from(*length) > CHARACTERISTICS);
-    if has_it && bios.get(CHARACTERISTICS).is_some_and(|byte| byte & IS_VIRTUAL != 0) {
+    // Byte 1 is the length of the formatted area, which is followed by strings.
+    let has_extension_byte = bios.get(1).is_some_and(|length| usize::from(*length) > CHARACTERISTICS);
+    if has_extension_byte && bios.get(CHARACTERISTICS).is_some_and(|byte| byte & IS_VIRTUAL != 0) {
         return Some(true);
     }
     let names = ["product_name", "sys_vendor", "board_vendor", "bios_vendor"];
@@ -69,10 +68,10 @@ fn firmware_tables(root: &Path) -> Option<bool> {
         return None;
     }
     let [product, ..] = &names;
-    // Amazon rents out whole machines too.
-    let is_whole = product.as_ref().is_some_and(|name| name.trim_end().ends_with(".metal"));
+    // Amazon EC2 also offers bare-metal instances.
+    let is_bare_metal = product.as_ref().is_some_and(|name| name.trim_end().ends_with(".metal"));
     let is_virtual = |name: &String| PRODUCTS.iter().any(|product| name.contains(product));
-    Some(!is_whole && names.iter().flatten().any(is_virtual))
+    Some(!is_bare_metal && names.iter().flatten().any(is_virtual))
 }
 
 fn device_tree(root: &Path) -> Option<bool> {
@@ -84,7 +83,7 @@ fn device_tree(root: &Path) -> Option<bool> {
     Some(is_virtual || has_hypervisor)
 }
 
-/// On s390, the machine lists the levels of hypervisors above this system.
+/// On s390, `/proc/sysinfo` lists the virtualization layers that this system runs on.
 fn mainframe(root: &Path) -> Option<bool> {
     let levels = fs::read_to_string(root.join("proc/sysinfo")).ok()?;
     Some(levels.lines().any(|line| line.starts_with("VM00") || line.starts_with("LPAR")))

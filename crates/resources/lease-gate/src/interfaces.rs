@@ -1,4 +1,4 @@
-//! The interfaces of this network namespace, and word of new ones.
+//! Lists the interfaces of the network namespace, and subscribes to notifications about changes.
 
 use crate::netlink::{Message, Netlink, Reply, number, short, socket, text};
 use rustix::io::Errno;
@@ -10,10 +10,10 @@ const GET_LINK: u16 = 18;
 const NEW_LINK: u16 = 16;
 const UP: u32 = 0x1;
 
-/// Groups of notices: interfaces, and traffic control (somebody took the gate's filter away).
+/// `RTMGRP_LINK | RTMGRP_TC`. Traffic control notifications reveal the removal of the gate's filter.
 const NOTICES: u32 = 0x1 | 0x8;
 
-/// Addresses of IPv4 and IPv6.
+/// `RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR`.
 const ADDRESS_NOTICES: u32 = 0x10 | 0x100;
 
 /// A network interface.
@@ -21,56 +21,57 @@ const ADDRESS_NOTICES: u32 = 0x10 | 0x100;
 pub(crate) struct Interface {
     pub(crate) index: u32,
     pub(crate) name: String,
-    /// What its packets begin with (`ARPHRD_…`).
+    /// The link type (`ARPHRD_*`), which determines the framing of packets.
     pub(crate) kind: u16,
     pub(crate) is_up: bool,
 }
 
-/// All there are.
+/// Lists all interfaces.
 pub(crate) fn all(route: &mut Netlink) -> io::Result<Vec<Interface>> {
-    let said = route.list(&Message::new(GET_LINK, 0, &[0; 16]))?;
-    Ok(said.iter().filter_map(understood).collect())
+    let replies = route.list(&Message::new(GET_LINK, 0, &[0; 16]))?;
+    Ok(replies.iter().filter_map(understood).collect())
 }
 
-fn understood(said: &Reply) -> Option<Interface> {
-    if said.kind != NEW_LINK {
+/// Parses an `RTM_NEWLINK` message: a 16-byte `struct ifinfomsg`, followed by attributes (3 is `IFLA_IFNAME`).
+fn understood(reply: &Reply) -> Option<Interface> {
+    if reply.kind != NEW_LINK {
         return None;
     }
-    let (kind, index) = (short(&said.body, 2)?, number(&said.body, 4)?);
-    let is_up = number(&said.body, 8)? & UP != 0;
-    let name = said.attributes(16).find_map(|(kind, value)| (kind == 3).then(|| text(value)))?;
+    let (kind, index) = (short(&reply.body, 2)?, number(&reply.body, 4)?);
+    let is_up = number(&reply.body, 8)? & UP != 0;
+    let name = reply.attributes(16).find_map(|(kind, value)| (kind == 3).then(|| text(value)))?;
     Some(Interface { index, name, kind, is_up })
 }
 
-/// Says when interfaces come, go or change, or somebody changes traffic control.
+/// A subscription to changes of interfaces and of traffic control.
 ///
-/// Its descriptor is readable then: wait for it (`tokio::io::unix::AsyncFd`), [`Watch::clear`], and have the
-/// gate cover what is there now ([`crate::Looker`]). What exactly changed does not matter, so nothing
-/// is lost if notices are.
+/// The descriptor becomes readable after a change. Wait for it (`tokio::io::unix::AsyncFd`), call
+/// [`NetlinkWatch::drain`], and rescan the interfaces ([`crate::InterfaceScanner`]). The contents of the notifications
+/// are not used, so lost notifications are harmless.
 #[derive(Debug)]
 pub struct Watch(OwnedFd);
 
 impl Watch {
-    /// Hears of the interfaces of the calling thread's network namespace from now on.
+    /// Subscribes to interface and traffic control changes in the network namespace of the calling thread.
     ///
     /// # Errors
-    /// If the kernel gives no such socket.
+    /// If the netlink socket cannot be opened.
     pub fn open() -> io::Result<Self> {
         socket(None, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, NOTICES).map(Self)
     }
 
-    /// Hears of addresses that come and go instead ([`crate::addresses`]).
+    /// Subscribes to address changes instead (see [`crate::list_addresses`]).
     ///
     /// # Errors
-    /// If the kernel gives no such socket.
+    /// If the netlink socket cannot be opened.
     pub fn open_for_addresses() -> io::Result<Self> {
         socket(None, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, ADDRESS_NOTICES).map(Self)
     }
 
-    /// Takes all notices that have come; whether there was any.
+    /// Discards all pending notifications, and returns whether there were any.
     ///
     /// # Errors
-    /// If the socket fails. That notices were lost is no error, but one of them.
+    /// If the socket fails. An overflow (`ENOBUFS`) is not an error; it counts as a notification.
     pub fn clear(&self) -> io::Result<bool> {
         let mut any = false;
         loop {

@@ -1,21 +1,21 @@
-//! The keeper: a process apart from the daemon that holds a copy of the socket that owns the table of nftables.
+//! The gate keeper: a separate process that holds a duplicate of the socket that owns the nftables table.
 //!
-//! `nft flush ruleset` leaves a table alone whose owner is there, and the owner is a socket. If the daemon alone
-//! had it, the gate could be flushed open as soon as the daemon is gone, while what it opened still runs. So a
-//! process that does nothing else has it as well, and hands it to the next daemon.
+//! `nft flush ruleset` skips a table while its owner, a netlink socket, is open. If only the daemon held the socket, a
+//! flush could open the gate as soon as the daemon exits, while its services are still running. A process that does
+//! nothing else therefore also holds the socket, and passes it to the next daemon.
 //!
 //! ```text
-//!   daemon --(its standard input)--> keeper        at its start: the socket
-//!   daemon <--(a byte, SCM_RIGHTS)-- keeper        to each daemon that connects: a copy
-//!   daemon --------(connected)------ keeper        as long as both live: each notices the other's end
+//!   daemon --(standard input)------> keeper        at startup: the socket
+//!   daemon <--(1 byte, SCM_RIGHTS)-- keeper        to each daemon that connects: a duplicate
+//!   daemon --------(connected)------ keeper        while both run: each detects the other's exit
 //! ```
 //!
-//! There is one daemon at a time, since it holds the lock of its data directory; so the keeper has one
-//! connection at a time, and a byte from there tells it that it is not needed any more. When no daemon has come
-//! for [`WITHOUT_DAEMON`], it ends: whatever was open has timed out long before.
+//! Only one daemon runs at a time, because it holds the lock on its data directory. The keeper therefore serves one
+//! connection at a time, and exits when it receives a byte on it. It also exits if no daemon connects within
+//! [`KEEPER_IDLE_TIMEOUT`]; every open address has expired long before that.
 //!
-//! Deliberately absent: deciding anything. The groups are stopped by their monitors when the lease ends; and the
-//! daemon, which holds the socket itself, starts another keeper when this one ends.
+//! The keeper makes no decisions. The resource monitors stop the groups when the lease expires, and the daemon, which
+//! also holds the socket, starts a new keeper if this one exits.
 
 use rustix::io::Errno;
 use rustix::net::sockopt::{self, Timeout};
@@ -33,27 +33,27 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a keeper stays without a daemon. A lease lasts a minute at most (`lease::settings::LEASE_MAX`), and
-/// what was opened under it twice that.
+/// Time after which a keeper without a daemon exits. A lease lasts at most one minute (`lease::settings::LEASE_MAX`),
+/// and an nftables gate stays open for at most twice that.
 pub const WITHOUT_DAEMON: Duration = Duration::from_secs(180);
 
-/// How long a keeper may take to hand over what it has, which takes it microseconds. One that is frozen does not.
+/// Timeout for receiving the socket. The handover takes microseconds unless the keeper is frozen.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long one may take to start, on a machine that does a hundred other things.
+/// Timeout for starting a keeper, with allowance for a heavily loaded machine.
 const STARTS: Duration = Duration::from_secs(5);
 
-/// A keeper that runs, as the daemon has it.
+/// The daemon's handle to a running keeper.
 #[derive(Debug)]
 pub struct Keeper {
     connection: UnixStream,
-    /// Where it is this process's own child.
+    /// Set if this process started the keeper.
     child: Option<Child>,
 }
 
 impl Keeper {
-    /// The keeper that a former daemon left at that path, and the socket that it keeps. One that does not answer
-    /// (it is frozen) is killed: the table is then nobody's, and can be taken over.
+    /// Connects to an existing keeper at `path`, and receives the socket that it holds. A keeper that does not respond
+    /// (because it is frozen) is killed, which leaves the table without an owner so that it can be taken over.
     #[must_use]
     pub fn find(path: &Path) -> Option<(Self, OwnedFd)> {
         let connection = UnixStream::connect(path).ok()?;
@@ -62,10 +62,10 @@ impl Keeper {
             return None;
         }
         match receive(&connection) {
-            Ok(held) => Some((Self { connection, child: None }, held)),
+            Ok(owner_socket) => Some((Self { connection, child: None }, owner_socket)),
             Err(error) if is_late(&error) => {
                 let _ = kill_process(peer.pid, Signal::KILL);
-                // Its end is seen here. The kernel may take longer to let go of the table (`nft::take_over`).
+                // Wait for the keeper to exit. The kernel may release the table later (see `NftGate::take_over`).
                 let _ = (&connection).read(&mut [0]);
                 None
             }
@@ -73,79 +73,79 @@ impl Keeper {
         }
     }
 
-    /// Starts one, which hands out the socket at that path. `program` is told to be a keeper by its arguments,
-    /// and calls [`run_keeper`].
+    /// Starts a keeper that holds `socket` and listens at `path`. The arguments of `program` must make it call
+    /// [`run_keeper`].
     ///
     /// # Errors
-    /// If it cannot be started, or does not answer.
+    /// If the process cannot be started, exits, or does not respond.
     pub fn start(mut program: Command, path: &Path, socket: OwnedFd) -> io::Result<Self> {
         program.stdin(Stdio::from(socket)).stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = program.spawn()?;
-        let until = Instant::now() + STARTS;
+        let deadline = Instant::now() + STARTS;
         loop {
             if let Some((mut keeper, _)) = Self::find(path) {
                 keeper.child = Some(child);
                 return Ok(keeper);
             }
             if let Some(status) = child.try_wait()? {
-                return Err(io::Error::other(format!("it ended at once: {status}")));
+                return Err(io::Error::other(format!("the process exited during startup ({status})")));
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 child.kill()?;
                 child.wait()?;
-                return Err(io::Error::other(format!("it does not answer at {}", path.display())));
+                return Err(io::Error::other(format!("the process does not respond at {}", path.display())));
             }
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 
-    /// Whether it has ended.
+    /// Whether the keeper has exited.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
-        let heard = rustix::net::recv(&self.connection, &mut [0; 1][..], flags);
-        !matches!(heard, Err(Errno::AGAIN | Errno::INTR))
+        let peeked = rustix::net::recv(&self.connection, &mut [0; 1][..], flags);
+        !matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
     }
 
-    /// What can be read from as soon as it has ended, and not before.
+    /// Returns a stream that becomes readable when the keeper exits, and not before.
     ///
     /// # Errors
-    /// If it cannot be copied.
+    /// If the descriptor cannot be duplicated.
     pub fn end_notice(&self) -> io::Result<UnixStream> {
         self.connection.try_clone()
     }
 
-    /// It is not needed any more.
+    /// Requests the keeper to exit.
     pub fn dismiss(self) {
-        // One that has ended already needs no word.
+        // The write fails if the keeper has already exited, which is the desired result.
         let _ = (&self.connection).write_all(&[0]);
     }
 }
 
 impl Drop for Keeper {
-    /// Somebody has to take its exit status. It may live on for long, and longer than this process.
+    /// Reaps the child on a separate thread, because the keeper may run for a long time and outlive this process.
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take()
             && !matches!(child.try_wait(), Ok(Some(_)))
         {
-            let _ = std::thread::Builder::new().name("a keeper's end".to_owned()).spawn(move || child.wait());
+            let _ = std::thread::Builder::new().name("keeper-reaper".to_owned()).spawn(move || child.wait());
         }
     }
 }
 
-/// The whole work of a keeper: holds what is its standard input, and hands copies of it out at that path, to root
-/// and its own user.
+/// The main function of the keeper process. Holds the socket on standard input, and passes duplicates of it to clients
+/// at `path` that run as root or as the same user.
 ///
 /// # Errors
-/// If there can be no socket at that path.
+/// If listening or accepting at `path` fails.
 pub fn run_keeper(path: &Path) -> io::Result<()> {
-    // Where the kernel refuses, it keeps the gate all the same.
+    // The keeper also works without real-time priority.
     let _ = scheduling::make_real_time();
     let listener = listen(path)?;
-    let ended = serve(&listener, io::stdin().as_fd(), WITHOUT_DAEMON);
-    // Before the listener is closed, and so before anybody starts a successor, whose it would be.
+    let result = serve(&listener, io::stdin().as_fd(), WITHOUT_DAEMON);
+    // Unlink before closing the listener. After that, a successor may start, and the path would be its socket.
     let _ = std::fs::remove_file(path);
-    ended
+    result
 }
 
 fn listen(path: &Path) -> io::Result<UnixListener> {
@@ -158,9 +158,9 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Serves one daemon after another, until one says that it is enough, or none comes for so long.
-fn serve(listener: &UnixListener, held: BorrowedFd<'_>, without_daemon: Duration) -> io::Result<()> {
-    sockopt::set_socket_timeout(listener, Timeout::Recv, Some(without_daemon))?;
+/// Serves one daemon at a time, until a daemon requests an exit or none connects within `idle_timeout`.
+fn serve(listener: &UnixListener, owner_socket: BorrowedFd<'_>, idle_timeout: Duration) -> io::Result<()> {
+    sockopt::set_socket_timeout(listener, Timeout::Recv, Some(idle_timeout))?;
     loop {
         let daemon = match listener.accept() {
             Ok((daemon, _)) => daemon,
@@ -168,7 +168,7 @@ fn serve(listener: &UnixListener, held: BorrowedFd<'_>, without_daemon: Duration
             Err(error) => return Err(error),
         };
         let is_daemon = sockopt::socket_peercred(&daemon).is_ok_and(|peer| is_ours(peer.uid));
-        if !is_daemon || hand_out(&daemon, held).is_err() {
+        if !is_daemon || hand_out(&daemon, owner_socket).is_err() {
             continue;
         }
         if matches!((&daemon).read(&mut [0]), Ok(1)) {
@@ -177,7 +177,7 @@ fn serve(listener: &UnixListener, held: BorrowedFd<'_>, without_daemon: Duration
     }
 }
 
-/// Root, and whoever runs the daemon: who may act on its local socket.
+/// Accepts root and the daemon's user, the same users who may act through the daemon's local socket.
 fn is_ours(uid: rustix::process::Uid) -> bool {
     uid.is_root() || uid == geteuid()
 }
@@ -186,11 +186,11 @@ fn is_late(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-fn hand_out(daemon: &UnixStream, held: BorrowedFd<'_>) -> io::Result<()> {
+fn hand_out(daemon: &UnixStream, owner_socket: BorrowedFd<'_>) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
-    let copies = [held];
-    control.push(SendAncillaryMessage::ScmRights(&copies));
+    let fds = [owner_socket];
+    control.push(SendAncillaryMessage::ScmRights(&fds));
     sendmsg(daemon, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)?;
     Ok(())
 }
@@ -201,12 +201,12 @@ fn receive(keeper: &UnixStream) -> io::Result<OwnedFd> {
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0; 1];
     recvmsg(keeper, &mut [IoSliceMut::new(&mut byte)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
-    let mut copies = control.drain().filter_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(copies) => Some(copies),
+    let mut fds = control.drain().filter_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(fds) => Some(fds),
         _ => None,
     });
-    let held = copies.next().and_then(|mut copies| copies.next());
-    held.ok_or_else(|| io::Error::new(ErrorKind::UnexpectedEof, "the keeper ended, or keeps nothing"))
+    let owner_socket = fds.next().and_then(|mut fds| fds.next());
+    owner_socket.ok_or_else(|| io::Error::new(ErrorKind::UnexpectedEof, "the gate keeper exited or sent no socket"))
 }
 
 #[cfg(test)]

@@ -1,46 +1,46 @@
-//! The lease gate: the kernel itself lets packets pass until a deadline, and closes by itself.
+//! The lease gate: the kernel passes packets until a deadline, and drops them afterwards without help from user space.
 //!
-//! A node may serve a clustered address, or run the processes of a resource, only as long as its grant
-//! lasts: from the moment before it asked, for the length of a lease. A daemon can be frozen, starved of the
-//! processor, or killed, and what it runs goes on. So the deadline is given to the kernel, which compares it
-//! with CLOCK_BOOTTIME at every packet. Whoever could take over waits for the same deadline, and needs no
-//! fencing hardware and no watchdog.
+//! A node may serve a virtual IP, or run the processes of a resource, only while its lease grant is valid: for one
+//! lease duration, counted from just before the node sent the request. The daemon can be frozen, starved of CPU or
+//! killed while its services keep running. It therefore passes the deadline to the kernel, which compares it with
+//! `CLOCK_BOOTTIME` for every packet. A node that takes over waits for the same deadline, and needs neither a fence
+//! device nor a watchdog.
 //!
 //! ```text
-//! let (mut gate, coverage) = lease_gate::Gate::open_or_adopt("n1", lease_gate::Choice::Best, None)?;
+//! let (mut gate, coverage) = Gate::open_or_adopt("n1", BackendChoice::Best, None)?;
 //! assert!(coverage.uncovered.is_empty());
 //! let address = "10.99.0.100".parse()?;
-//! gate.close(address)?; //                         before anything of the group is started
-//! lease_gate::destroy_sockets(address)?; //              sessions of an earlier generation
-//! let asked = lease_gate::boot_now_ns(); //              before the request for a grant is sent
-//! gate.set(address, asked + 1_400_000_000)?; //    when it was granted; and at every renewal
+//! gate.close(address)?;                                       // before any resource of the group starts
+//! destroy_sockets(address)?;                                  // connections of an earlier generation
+//! let requested_at = boot_now_ns();                           // before the lease request is sent
+//! gate.set_deadline(address, requested_at + 1_400_000_000)?;  // after the grant, and after every renewal
 //! ```
 //!
-//! | File | What it is about |
+//! | File | Contents |
 //! |---|---|
-//! | `gate.rs` | the gate as the daemon has it, and what it does not see |
-//! | `bpf.rs`, `bpf/` | eBPF: the programs (`program.rs`), how they get to interfaces (`border.rs`) and cgroups |
-//! | `nft.rs`, `nft/` | nftables, where eBPF is not permitted: weaker, and it says how |
-//! | `keeper.rs` | a process that holds the table of nftables when no daemon does |
-//! | `probe.rs` | what this machine permits, and why not |
-//! | `interfaces.rs` | word of new interfaces |
-//! | `look.rs` | seeing where the gate is missing, without holding it up |
-//! | `sockets.rs` | ends the sessions of an address |
-//! | `lifetime.rs` | beneath it all: addresses that the kernel removes |
-//! | `guest.rs` | whether a hypervisor may stop this machine's clocks |
-//! | `netlink.rs` | messages to and from the kernel |
-//! | `watchdog.rs` | the last gate, for what sends no packets: the machine is restarted after the deadline |
+//! | `gate.rs` | The public interface, and the limitations of each backend |
+//! | `bpf.rs`, `bpf/` | eBPF backend: programs (`program.rs`) on interfaces (`attachment.rs`) and cgroups |
+//! | `nft.rs`, `nft/` | nftables backend, a weaker fallback where eBPF is not permitted |
+//! | `keeper.rs` | A process that owns the nftables table while no daemon runs |
+//! | `probe.rs` | Detection of the permitted backends, with reasons |
+//! | `interfaces.rs` | Interface listing and change notifications |
+//! | `scan.rs` | Detection of interfaces without the gate, without blocking renewals |
+//! | `sockets.rs` | Destruction of the connections of an address |
+//! | `lifetime.rs` | Address lifetimes, a backstop for traffic that no gate filters |
+//! | `guest.rs` | Detection of hypervisors, which can pause the clocks |
+//! | `netlink.rs` | Netlink messages and requests |
+//! | `watchdog.rs` | The watchdog, which resets the machine after the deadline, for effects other than packets |
 //!
-//! **A direction each.** Of a gated address, what it *sends* and what is sent *to* it is dropped once its
-//! deadline has passed. A node that does not own it is a client of it like any other: what it sends there and
-//! hears from there passes. Other addresses are not touched, nor the filters and rules of others.
+//! **Each direction checks one address.** After the deadline, outgoing packets *from* a gated address and incoming
+//! packets *to* it are dropped. A node that does not own the address remains an ordinary client of it: its requests and
+//! the owner's responses pass. Other addresses, and the filters and rules of other programs, are not affected.
 //!
-//! **What has to be so before a gate opens for a new generation**: the old generation's processes are
-//! confirmed stopped, and its sessions ended ([`destroy_sockets`]); they would go on where they were.
+//! **Preconditions for opening a gate for a new generation:** the processes of the old generation are confirmed
+//! stopped, and its connections are destroyed ([`destroy_sockets`]). Otherwise they would resume.
 //!
-//! Deliberately absent: a compiler, and a library for eBPF. The programs are a hundred instructions of a
-//! dozen sorts, put together by `bpf/assembler.rs`; the kernel verifies them. No files in bpffs either: what
-//! a daemon leaves is found again where it is attached. And no decisions: when what may open is the daemon's.
+//! The crate uses no eBPF compiler or library: the programs consist of about a hundred instructions of a dozen kinds,
+//! assembled by `bpf/assembler.rs` and verified by the kernel. It pins nothing in bpffs: a restarted daemon finds the
+//! programs where they are attached. It contains no policy: the daemon decides when a gate may open.
 
 mod bpf;
 mod clock;

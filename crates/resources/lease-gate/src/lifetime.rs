@@ -1,15 +1,14 @@
-//! Beneath the gate: an address that the kernel removes by itself, unless its lifetime is renewed.
+//! Address lifetimes, a backstop for the gate: the kernel removes an address unless its lifetime is renewed.
 //!
-//! Coarse (whole seconds, and the kernel takes up to a third of one more), but it needs neither eBPF nor
-//! nftables, and closes what no gate sees. The monitor's type `ip-address` adds and removes addresses; this
-//! only says how long one that is there may stay.
+//! Lifetimes are coarse (whole seconds, and the kernel may take a third of a second longer), but they need neither eBPF
+//! nor nftables, and they also stop traffic that no gate filters. The resource type `ip-address` adds and removes
+//! addresses; this module only sets the lifetime of an existing address.
 //!
-//! * **Others that listen.** Each change wakes every program that follows the kernel's addresses. So an
-//!   address gets a second more than it needs, and is changed once a second, however often it is renewed.
-//! * **IPv6.** The route to the network has the lifetime of the address that was changed last, also where the
-//!   node's own address needs the route. So an address that shares the network of another one has no part in
-//!   the route. And it is deprecated, which means that the node does not choose it as the source of its own
-//!   connections.
+//! * **Notifications.** Each change wakes every program that monitors addresses. An address therefore gets one extra
+//!   second and is updated about once per second, however often it is renewed.
+//! * **IPv6.** The prefix route takes the lifetime of the most recently changed address, even if the node's own address
+//!   depends on that route. An address that shares its prefix with another address is therefore marked `noprefixroute`.
+//!   IPv6 addresses are also deprecated, so that the node does not select them as the source of its own connections.
 
 use crate::error::{GateError, system};
 use crate::netlink::{Message, Netlink, REPLACE, Reply, number};
@@ -25,35 +24,35 @@ const OWN: u16 = 2;
 const OTHER_END: u16 = 1;
 const CACHE_INFO: u16 = 6;
 const FLAGS: u16 = 8;
-/// The kernel does not choose it as a source.
+/// The kernel does not select the address as a source address.
 const DEPRECATED: u32 = 0x20;
-/// It has no part in the route to its network.
+/// The address does not create or update a prefix route.
 const NO_PREFIX_ROUTE: u32 = 0x200;
-/// The flags that a change must repeat, or it takes them back: no duplicate address detection, home address,
-/// no route of the prefix, multicast membership.
+/// Flags that an update clears unless it repeats them: `IFA_F_NODAD`, `IFA_F_HOMEADDRESS`, `IFA_F_NOPREFIXROUTE` and
+/// `IFA_F_MCAUTOJOIN`.
 const KEPT: u32 = 0x02 | 0x10 | NO_PREFIX_ROUTE | 0x400;
 
-/// Has the kernel remove this address so long after now, wherever it is on this host; on how many
-/// interfaces that is. Seconds are rounded up, and up to one is added.
+/// Sets the remaining lifetime of an address on every interface that has it, and returns the number of those
+/// interfaces. The lifetime is rounded up to whole seconds, and up to one second is added.
 ///
-/// Only for an address that nobody is taking away meanwhile. The kernel has no way to change an address only
-/// if it is there: one that is removed between the look and the change comes back, for the whole lifetime.
+/// The address must not be removed concurrently. The kernel has no "update only if present" operation, so an address
+/// that is removed between the listing and the update is added again, with the full lifetime.
 ///
 /// # Errors
-/// If the kernel refuses. That the address is on no interface is no error: the answer is zero.
+/// If a netlink request fails. An address that is on no interface is not an error: the result is zero.
 pub fn set_lifetime(address: IpAddr, lifetime: Duration) -> Result<usize, GateError> {
-    let what = || format!("renew the lifetime of the address {address}");
-    let mut route = Netlink::open(None).map_err(system(what()))?;
-    renew(&mut route, address, lifetime).map_err(system(what()))
+    let action = || format!("renew the lifetime of the address {address}");
+    let mut route = Netlink::open(None).map_err(system(action()))?;
+    renew(&mut route, address, lifetime).map_err(system(action()))
 }
 
 fn renew(route: &mut Netlink, address: IpAddr, lifetime: Duration) -> io::Result<usize> {
     let family = if address.is_ipv4() { 2 } else { 10 };
-    let held = route.list(&Message::new(GET_ADDRESS, 0, &[family, 0, 0, 0, 0, 0, 0, 0]))?;
-    let all: Vec<Held> = held.iter().filter_map(Held::read).collect();
+    let replies = route.list(&Message::new(GET_ADDRESS, 0, &[family, 0, 0, 0, 0, 0, 0, 0]))?;
+    let all: Vec<Held> = replies.iter().filter_map(Held::read).collect();
     let mut renewed = 0;
-    for held in all.iter().filter(|held| held.address == address) {
-        if let Some(message) = renewal(held, &all, lifetime) {
+    for replies in all.iter().filter(|replies| replies.address == address) {
+        if let Some(message) = renewal(replies, &all, lifetime) {
             route.order(message)?;
         }
         renewed += 1;
@@ -61,21 +60,21 @@ fn renew(route: &mut Netlink, address: IpAddr, lifetime: Duration) -> io::Result
     Ok(renewed)
 }
 
-/// The addresses on all interfaces of this network namespace. The answer may wait for others that change interfaces.
+/// Lists the addresses of all interfaces in this network namespace. May block while other processes change interfaces.
 ///
 /// # Errors
-/// If the kernel does not say.
+/// If the netlink request fails.
 pub fn addresses() -> io::Result<BTreeSet<IpAddr>> {
     let all = Netlink::open(None)?.list(&Message::new(GET_ADDRESS, 0, &[0; 8]))?;
-    Ok(all.iter().filter_map(Held::read).map(|held| held.address).collect())
+    Ok(all.iter().filter_map(Held::read).map(|entry| entry.address).collect())
 }
 
-/// An address on an interface, as the kernel tells it.
+/// An address of an interface, parsed from an `RTM_NEWADDR` message.
 struct Held<'r> {
     reply: &'r Reply,
     address: IpAddr,
     flags: u32,
-    /// For how many more seconds it is preferred, and valid; the highest number means for ever.
+    /// The remaining preferred and valid lifetimes, in seconds. `u32::MAX` means forever.
     preferred: u32,
     valid: u32,
 }
@@ -83,10 +82,10 @@ struct Held<'r> {
 impl<'r> Held<'r> {
     fn read(reply: &'r Reply) -> Option<Self> {
         let value = |wanted| reply.attributes(8).find_map(|(kind, value)| (kind == wanted).then_some(value));
-        // IPv6 tells only one, unless there is another end.
+        // IPv6 reports only IFA_ADDRESS, unless the address has a peer.
         let own = value(OWN).or_else(|| value(OTHER_END))?;
-        let four = <[u8; 4]>::try_from(own).map(IpAddr::from);
-        let address = four.or_else(|_| <[u8; 16]>::try_from(own).map(IpAddr::from)).ok()?;
+        let ipv4 = <[u8; 4]>::try_from(own).map(IpAddr::from);
+        let address = ipv4.or_else(|_| <[u8; 16]>::try_from(own).map(IpAddr::from)).ok()?;
         let short_flags = u32::from(*reply.body.get(2)?);
         let lifetime = |at| value(CACHE_INFO).and_then(|value| number(value, at)).unwrap_or(u32::MAX);
         (reply.kind == NEW_ADDRESS).then_some(Self {
@@ -98,44 +97,45 @@ impl<'r> Held<'r> {
         })
     }
 
-    /// The length of its network's prefix, and the interface.
+    /// The prefix length and the interface index.
     fn place(&self) -> Option<(u8, u32)> {
         Some((*self.reply.body.get(1)?, number(&self.reply.body, 4)?))
     }
 
-    /// Whether this is an address of the node itself in the same network, on the same interface.
-    fn is_own_beside(&self, clustered: &Self) -> bool {
-        let (IpAddr::V6(own), IpAddr::V6(other)) = (self.address, clustered.address) else { return false };
-        let Some((bits, _)) = self.place().filter(|place| Some(*place) == clustered.place()) else {
+    /// Whether this is one of the node's own (not deprecated) IPv6 addresses, on the same prefix and interface as
+    /// `virtual_ip`.
+    fn is_own_beside(&self, virtual_ip: &Self) -> bool {
+        let (IpAddr::V6(own), IpAddr::V6(other)) = (self.address, virtual_ip.address) else { return false };
+        let Some((prefix_len, _)) = self.place().filter(|place| Some(*place) == virtual_ip.place()) else {
             return false;
         };
         let differs = own.to_bits() ^ other.to_bits();
-        let is_same_network = differs.checked_shr(128 - u32::from(bits.min(128))).unwrap_or(0) == 0;
+        let is_same_network = differs.checked_shr(128 - u32::from(prefix_len.min(128))).unwrap_or(0) == 0;
         own != other && is_same_network && self.flags & DEPRECATED == 0
     }
 }
 
-/// The address as it was told, but for its lifetime; nothing, if the kernel keeps it for long enough.
-fn renewal(held: &Held<'_>, all: &[Held<'_>], lifetime: Duration) -> Option<Message> {
+/// Builds the request that updates the lifetimes of an address. Returns `None` if no update is needed yet.
+fn renewal(entry: &Held<'_>, all: &[Held<'_>], lifetime: Duration) -> Option<Message> {
     let seconds = lifetime.as_secs() + u64::from(lifetime.subsec_nanos() > 0);
-    // The highest number would mean: for ever.
+    // `u32::MAX` would mean forever.
     let seconds = u32::try_from(seconds).unwrap_or(u32::MAX).clamp(1, u32::MAX - 2);
-    let (valid, preferred) = (seconds + 1, if held.address.is_ipv4() { seconds + 1 } else { 0 });
-    let has_route = !all.iter().any(|other| other.is_own_beside(held));
-    let flags = held.flags & KEPT | if has_route { 0 } else { NO_PREFIX_ROUTE };
-    // What is left is rounded up: it may be almost a second less.
-    let is_kept = held.valid > seconds && held.valid <= valid;
-    if is_kept && flags == held.flags & KEPT && (preferred > 0 || held.preferred == 0) {
+    let (valid, preferred) = (seconds + 1, if entry.address.is_ipv4() { seconds + 1 } else { 0 });
+    let has_route = !all.iter().any(|other| other.is_own_beside(entry));
+    let flags = entry.flags & KEPT | if has_route { 0 } else { NO_PREFIX_ROUTE };
+    // The kernel rounds the remaining lifetime up, so the true value may be almost a second less.
+    let is_long_enough = entry.valid > seconds && entry.valid <= valid;
+    if is_long_enough && flags == entry.flags & KEPT && (preferred > 0 || entry.preferred == 0) {
         return None;
     }
-    let mut message = Message::new(NEW_ADDRESS, REPLACE, held.reply.body.get(..8)?);
-    for (kind, value) in held.reply.attributes(8) {
+    let mut message = Message::new(NEW_ADDRESS, REPLACE, entry.reply.body.get(..8)?);
+    for (kind, value) in entry.reply.attributes(8) {
         if matches!(kind, OWN | OTHER_END) {
             message = message.with(kind, value);
         }
     }
     let [valid, preferred] = [valid, preferred].map(u32::to_ne_bytes);
-    // How long it is preferred, how long it is valid, and two moments that the kernel fills in.
+    // `struct ifa_cacheinfo`: preferred lifetime, valid lifetime, and two timestamps that the kernel fills in.
     let lifetimes = [preferred, valid, [0; 4], [0; 4]].concat();
     Some(message.with(FLAGS, &flags.to_ne_bytes()).with(CACHE_INFO, &lifetimes))
 }

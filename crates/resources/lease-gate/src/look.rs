@@ -1,9 +1,9 @@
-//! Finds interfaces where the gate is missing, apart from the gate itself.
+//! Scans for interfaces that lack the gate, without borrowing the gate.
 //!
-//! The kernel has one lock for all of its network configuration (RTNL), on the whole machine, whatever the
-//! namespace. Who makes or removes containers, or resets a network card, holds it: for milliseconds mostly, for
-//! seconds now and then. Listing interfaces and putting programs at them waits for that lock; moving a deadline
-//! does not. So a look is taken by a thread of its own, without the gate, which goes on being renewed.
+//! The kernel serializes network configuration with one machine-wide lock (RTNL), shared by all namespaces. Creating or
+//! removing a container, or resetting a network card, holds it, usually for milliseconds but occasionally for seconds.
+//! Listing interfaces and attaching programs waits for that lock; updating a deadline does not. A scan therefore runs
+//! on a separate thread, while the gate continues to be renewed.
 
 use crate::bpf::Borders;
 use crate::error::{GateError, system};
@@ -12,7 +12,7 @@ use crate::interfaces::{self, Interface};
 use crate::netlink::Netlink;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Looks where the gate is missing, for as long as there is a gate.
+/// Scans for interfaces that lack the gate. It can be reused for as long as the gate exists.
 #[derive(Debug)]
 pub struct Looker(Way);
 
@@ -22,22 +22,22 @@ enum Way {
     OfNftables(Netlink),
 }
 
-/// What was seen; for [`crate::Gate::covered`].
+/// The result of a scan, to be passed to [`crate::Gate::apply_scan`].
 #[derive(Debug)]
-#[must_use = "the gate does not know of it yet"]
+#[must_use = "the scan must be applied to the gate"]
 pub struct Look(pub(crate) Seen);
 
 #[derive(Debug)]
 pub(crate) enum Seen {
-    /// The interfaces are covered already.
+    /// The scan has already attached the missing programs.
     OfBpf(Coverage),
-    /// These are there.
+    /// The existing interfaces. The gate still has to add their missing chains.
     OfNftables(Vec<Interface>),
 }
 
 impl Looker {
-    pub(crate) fn of_bpf(borders: Arc<Mutex<Borders>>) -> Self {
-        Self(Way::OfBpf(borders))
+    pub(crate) fn of_bpf(programs: Arc<Mutex<Borders>>) -> Self {
+        Self(Way::OfBpf(programs))
     }
 
     pub(crate) fn of_nftables() -> Result<Self, GateError> {
@@ -45,18 +45,18 @@ impl Looker {
         Ok(Self(Way::OfNftables(route)))
     }
 
-    /// Looks at all interfaces, in the network namespace of the calling thread, which has to be the gate's.
-    /// Waits for the kernel's lock: not for a thread that has deadlines to keep.
+    /// Scans all interfaces. The calling thread must be in the gate's network namespace. This blocks on the RTNL lock,
+    /// so it must not be called from a thread that renews deadlines.
     ///
     /// # Errors
     /// If the interfaces cannot be listed.
     pub fn look(&mut self) -> Result<Look, GateError> {
         Ok(Look(match &mut self.0 {
-            Way::OfBpf(borders) => {
-                Seen::OfBpf(borders.lock().unwrap_or_else(PoisonError::into_inner).cover()?)
+            Way::OfBpf(programs) => {
+                Seen::OfBpf(programs.lock().unwrap_or_else(PoisonError::into_inner).cover()?)
             }
             Way::OfNftables(route) => {
-                Seen::OfNftables(interfaces::all(route).map_err(system("list the interfaces"))?)
+                Seen::OfNftables(interfaces::all(route).map_err(system("list the network interfaces"))?)
             }
         }))
     }

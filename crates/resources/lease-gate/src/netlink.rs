@@ -1,8 +1,8 @@
-//! Netlink: messages put together and read, and conversations with the kernel.
+//! A minimal synchronous netlink client: message encoding, parsing, and requests.
 //!
-//! What the gate asks of traffic control, of nftables, of sockets and of addresses are messages of one
-//! form: a header, a small structure, and a list of attributes, which may hold such lists themselves. The
-//! kernel answers within the call that sends a request, so nothing here waits.
+//! Traffic control, nftables, socket diagnostics and address messages share one format: a netlink header, a fixed
+//! family-specific header, and a list of attributes, which may be nested. The kernel processes a request during the
+//! call that sends it, so the response is available immediately afterwards.
 
 use rustix::net::netlink::SocketAddrNetlink;
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
@@ -17,54 +17,54 @@ const DONE: u16 = 3;
 const REQUEST: u16 = 0x1;
 const ACKNOWLEDGE: u16 = 0x4;
 const DUMP: u16 = 0x300;
-/// What is there already is an error.
+/// Fail if the object exists.
 pub(crate) const EXCLUSIVE: u16 = 0x200;
-/// What is there already is replaced.
+/// Replace the object if it exists.
 pub(crate) const REPLACE: u16 = 0x100;
-/// What is not there is made.
+/// Create the object if it does not exist.
 pub(crate) const CREATE: u16 = 0x400;
-/// After what is there already (of rules).
+/// Append to the end of the list (for rules).
 pub(crate) const APPEND: u16 = 0x800;
-/// In answers: the tables changed while they were told, so that something may be missing.
+/// Set in a response if the data changed during the dump, which may therefore be incomplete.
 const INTERRUPTED: u16 = 0x10;
 
-/// The kernel's datagrams are no longer than this if they are read with such a buffer.
+/// Size of the receive buffer. The kernel sends no larger datagram to a reader with a buffer of this size.
 const BUFFER: usize = 32 << 10;
 
-/// A list that changed while it was read is read again; so often, then it is taken as it is.
+/// Maximum number of attempts of an interrupted dump. The last result is used even if it was interrupted.
 const TRIES: u32 = 5;
 
-/// Says that an attribute is a list of attributes.
+/// Marks an attribute that contains nested attributes.
 const NESTED: u16 = 0x8000;
 
-/// A message, in the making.
+/// A request under construction.
 #[derive(Debug, Clone)]
 pub(crate) struct Message {
     bytes: Vec<u8>,
 }
 
 impl Message {
-    /// A request of that kind, that begins with this structure.
-    pub(crate) fn new(kind: u16, flags: u16, structure: &[u8]) -> Self {
+    /// Creates a request of type `kind` with the family-specific header `family_header`.
+    pub(crate) fn new(kind: u16, flags: u16, family_header: &[u8]) -> Self {
         let mut bytes = vec![0; HEADER];
         bytes[4..6].copy_from_slice(&kind.to_ne_bytes());
         bytes[6..8].copy_from_slice(&(REQUEST | flags).to_ne_bytes());
-        bytes.extend(structure);
+        bytes.extend(family_header);
         Self { bytes }
     }
 
-    /// With one more attribute.
+    /// Appends an attribute.
     pub(crate) fn with(mut self, kind: u16, value: &[u8]) -> Self {
         attribute(&mut self.bytes, kind, value);
         self
     }
 
-    /// With one more attribute, a text.
+    /// Appends a NUL-terminated string attribute.
     pub(crate) fn with_text(self, kind: u16, text: &str) -> Self {
         self.with(kind, &terminated(text))
     }
 
-    /// With one more attribute, a list of attributes.
+    /// Appends a nested attribute.
     pub(crate) fn with_list(self, kind: u16, list: &List) -> Self {
         self.with(kind | NESTED, &list.0)
     }
@@ -79,7 +79,7 @@ impl Message {
     }
 }
 
-/// A list of attributes, in the making.
+/// A list of attributes under construction.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct List(Vec<u8>);
 
@@ -89,7 +89,7 @@ impl List {
         self
     }
 
-    /// With a number in the network's byte order, as nftables has them.
+    /// Appends a `u32` attribute in network byte order, as nftables requires.
     pub(crate) fn with_number(self, kind: u16, value: u32) -> Self {
         self.with(kind, &value.to_be_bytes())
     }
@@ -114,7 +114,7 @@ fn attribute(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
     bytes.resize(bytes.len().next_multiple_of(4), 0);
 }
 
-/// A message from the kernel: its kind, and all after its header.
+/// A message from the kernel: its type, and the payload after the netlink header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) kind: u16,
@@ -122,40 +122,39 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// The attributes after a structure of that length.
-    pub(crate) fn attributes(&self, structure: usize) -> impl Iterator<Item = (u16, &[u8])> {
-        attributes(self.body.get(structure..).unwrap_or_default())
+    /// The attributes that follow a family-specific header of `header_bytes` bytes.
+    pub(crate) fn attributes(&self, header_bytes: usize) -> impl Iterator<Item = (u16, &[u8])> {
+        attributes(self.body.get(header_bytes..).unwrap_or_default())
     }
 }
 
-/// A list of attributes. What is cut off is left out.
+/// Iterates over a list of attributes. Stops at the first truncated attribute.
 pub(crate) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let (length, kind) = (usize::from(short(bytes, 0)?), short(bytes, 2)?);
         let value = bytes.get(4..length)?;
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
-        // The two highest bits say how the value is made, not what it is.
+        // The top two bits are flags (NLA_F_NESTED, NLA_F_NET_BYTEORDER), not part of the type.
         Some((kind & 0x3fff, value))
     })
 }
 
-/// A text without the zero that ends it.
+/// Decodes a string attribute, without its terminating NUL.
 pub(crate) fn text(value: &[u8]) -> String {
     String::from_utf8_lossy(value.strip_suffix(&[0]).unwrap_or(value)).into_owned()
 }
 
-/// Two bytes, in the machine's order.
-pub(crate) fn short(bytes: &[u8], at: usize) -> Option<u16> {
-    Some(u16::from_ne_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
+/// Reads a `u16` in native byte order.
+pub(crate) fn short(bytes: &[u8], offset: usize) -> Option<u16> {
+    Some(u16::from_ne_bytes(bytes.get(offset..offset + 2)?.try_into().ok()?))
 }
 
-/// Four bytes, in the machine's order.
-pub(crate) fn number(bytes: &[u8], at: usize) -> Option<u32> {
-    Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?))
+/// Reads a `u32` in native byte order.
+pub(crate) fn number(bytes: &[u8], offset: usize) -> Option<u32> {
+    Some(u32::from_ne_bytes(bytes.get(offset..offset + 4)?.try_into().ok()?))
 }
 
-/// A conversation with one part of the kernel. It stays in the network namespace of the thread that opened
-/// it.
+/// A netlink socket for one protocol. It stays in the network namespace of the thread that opened it.
 #[derive(Debug)]
 pub(crate) struct Netlink {
     socket: OwnedFd,
@@ -169,41 +168,42 @@ impl AsFd for Netlink {
 }
 
 impl Netlink {
-    /// With that part; none is that of interfaces, addresses and traffic control.
-    pub(crate) fn open(part: Option<Protocol>) -> io::Result<Self> {
-        Self::with_socket(socket(part, SocketFlags::CLOEXEC, 0)?)
+    /// Opens a socket. `None` selects `NETLINK_ROUTE` (interfaces, addresses and traffic control).
+    pub(crate) fn open(protocol: Option<Protocol>) -> io::Result<Self> {
+        Self::with_socket(socket(protocol, SocketFlags::CLOEXEC, 0)?)
     }
 
-    /// By a socket that is open already. What its former user was told and did not read, before it was killed,
-    /// is thrown away: its numbers are those of the next questions.
+    /// Wraps an open socket. Discards responses that a killed previous user left unread, because their sequence numbers
+    /// would match those of the next requests.
     pub(crate) fn with_socket(socket: OwnedFd) -> io::Result<Self> {
         while rustix::net::recv(&socket, &mut [0; 1][..], RecvFlags::DONTWAIT).is_ok() {}
-        // A guard: a kernel that did not answer would block the daemon.
+        // Without a timeout, a missing response would block the daemon forever.
         sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(Duration::from_secs(1)))?;
         Ok(Self { socket, sequence: 0 })
     }
 
-    /// Orders something; done, or the kernel's error.
+    /// Sends a request and waits for the acknowledgement or error.
     pub(crate) fn order(&mut self, message: Message) -> io::Result<()> {
         self.converse(message, ACKNOWLEDGE).map(drop)
     }
 
-    /// Asks for a list.
+    /// Sends a dump request and returns all responses. Repeats an interrupted dump.
     pub(crate) fn list(&mut self, message: &Message) -> io::Result<Vec<Reply>> {
-        let mut answer = self.converse(message.clone(), DUMP)?;
+        let mut response = self.converse(message.clone(), DUMP)?;
         for _ in 1..TRIES {
-            if !answer.1 {
+            if !response.1 {
                 break;
             }
-            answer = self.converse(message.clone(), DUMP)?;
+            response = self.converse(message.clone(), DUMP)?;
         }
-        Ok(answer.0)
+        Ok(response.0)
     }
 
+    /// Sends a request. Returns its responses, and whether the dump was interrupted.
     fn converse(&mut self, message: Message, flags: u16) -> io::Result<(Vec<Reply>, bool)> {
         let sequence = self.next_number();
         rustix::net::send(&self.socket, &message.numbered(sequence, flags), SendFlags::empty())?;
-        let (mut said, mut interrupted) = (Vec::new(), false);
+        let (mut replies, mut interrupted) = (Vec::new(), false);
         loop {
             for received in self.receive()? {
                 if received.sequence != sequence {
@@ -211,37 +211,37 @@ impl Netlink {
                 }
                 interrupted |= received.interrupted;
                 match received.end() {
-                    Some(0) => return Ok((said, interrupted)),
+                    Some(0) => return Ok((replies, interrupted)),
                     Some(error) => return Err(io::Error::from_raw_os_error(error)),
-                    None => said.push(received.said),
+                    None => replies.push(received.said),
                 }
             }
         }
     }
 
-    /// Orders several things at once: all of them, or none and the first error. `ends` are the messages
-    /// that begin and end such a transaction.
-    pub(crate) fn transact(&mut self, ends: (Message, Message), messages: Vec<Message>) -> io::Result<()> {
+    /// Sends `messages` as one atomic batch: either all are applied, or none is and the first error is returned.
+    /// `delimiters` are the messages that begin and end the batch.
+    pub(crate) fn transact(&mut self, delimiters: (Message, Message), messages: Vec<Message>) -> io::Result<()> {
         let first = self.next_number();
-        let mut bytes = ends.0.numbered(first, 0);
+        let mut bytes = delimiters.0.numbered(first, 0);
         let mut last = first;
         for message in messages {
             last = self.next_number();
             bytes.extend(message.numbered(last, ACKNOWLEDGE));
         }
-        bytes.extend(ends.1.numbered(self.next_number(), 0));
+        bytes.extend(delimiters.1.numbered(self.next_number(), 0));
         rustix::net::send(&self.socket, &bytes, SendFlags::empty())?;
         let mut error = None;
         loop {
             for received in self.receive()? {
-                let Some(end) = received.end() else { continue };
+                let Some(errno) = received.end() else { continue };
                 if !(first..=last).contains(&received.sequence) {
                     continue;
                 }
-                if end != 0 && error.is_none() {
-                    error = Some(io::Error::from_raw_os_error(end));
+                if errno != 0 && error.is_none() {
+                    error = Some(io::Error::from_raw_os_error(errno));
                 }
-                // One who may not order anything is told so once, of the beginning.
+                // Without the required privileges, the only response is an error for the begin message.
                 if received.sequence == last || received.sequence == first {
                     return error.map_or(Ok(()), Err);
                 }
@@ -250,7 +250,7 @@ impl Netlink {
     }
 
     fn next_number(&mut self) -> u32 {
-        // Small enough that a transaction's numbers follow each other without starting again at zero.
+        // Wrap around only after 2^30 messages. The sequence numbers of a batch must be consecutive.
         self.sequence = self.sequence % 0x4000_0000 + 1;
         self.sequence
     }
@@ -262,9 +262,9 @@ impl Netlink {
     }
 }
 
-/// A socket for that part of the kernel, that hears these groups of notices.
-pub(crate) fn socket(part: Option<Protocol>, flags: SocketFlags, groups: u32) -> io::Result<OwnedFd> {
-    let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, part)?;
+/// Opens a netlink socket that is subscribed to the multicast groups in the bit mask `groups`.
+pub(crate) fn socket(protocol: Option<Protocol>, flags: SocketFlags, groups: u32) -> io::Result<OwnedFd> {
+    let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;
     rustix::net::bind(&socket, &SocketAddrNetlink::new(0, groups))?;
     Ok(socket)
 }
@@ -276,10 +276,10 @@ struct Received {
 }
 
 impl Received {
-    /// Zero or the number of the error, if it ends an answer.
+    /// If this message ends a response, returns zero or the error number.
     fn end(&self) -> Option<i32> {
         match self.said.kind {
-            // An acknowledgement is an error of number zero; errors are negative.
+            // An acknowledgement is an error message with code 0. Error codes are negative.
             ERROR => Some(number(&self.said.body, 0)?.cast_signed().wrapping_neg()),
             DONE => Some(number(&self.said.body, 0).unwrap_or(0).cast_signed().wrapping_neg()),
             _ => None,
@@ -287,7 +287,7 @@ impl Received {
     }
 }
 
-/// All messages of a datagram. What is cut off or makes no sense is left out.
+/// Parses the messages in a datagram. Stops at the first truncated or malformed message.
 fn read(mut bytes: &[u8]) -> Vec<Received> {
     let mut all = Vec::new();
     while let (Some(length), Some(kind), Some(flags), Some(sequence)) =
@@ -295,8 +295,8 @@ fn read(mut bytes: &[u8]) -> Vec<Received> {
     {
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         let Some(body) = bytes.get(HEADER..length) else { break };
-        let said = Reply { kind, body: body.to_vec() };
-        all.push(Received { sequence, interrupted: flags & INTERRUPTED != 0, said });
+        let reply = Reply { kind, body: body.to_vec() };
+        all.push(Received { sequence, interrupted: flags & INTERRUPTED != 0, said: reply });
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
     }
     all
@@ -327,12 +327,12 @@ mod tests {
             Message::new(18, 0, &structure)
         };
         let killed = Netlink::open(None).unwrap();
-        // There is no such interface: an error would be the answer to the first question.
+        // This interface does not exist. The unread error has the sequence number of the successor's first request.
         let request = interface(u32::MAX >> 1).numbered(1, ACKNOWLEDGE);
         rustix::net::send(&killed.socket, &request, SendFlags::empty()).unwrap();
         let mut successor = Netlink::with_socket(killed.socket).unwrap();
-        successor.order(interface(1)).expect("the loopback is there");
-        successor.order(interface(u32::MAX >> 1)).expect_err("it is not");
+        successor.order(interface(1)).expect("the loopback interface exists");
+        successor.order(interface(u32::MAX >> 1)).expect_err("the interface does not exist");
     }
 
     #[test]
@@ -340,9 +340,9 @@ mod tests {
         let whole = Message::new(44, 0, &[0; 4]).with(1, &[1; 5]).numbered(1, 0);
         for length in 0..whole.len() {
             assert!(read(&whole[..length]).is_empty());
-            let mut wrong = whole.clone();
-            wrong[length] = 0xff;
-            for received in read(&wrong) {
+            let mut corrupted = whole.clone();
+            corrupted[length] = 0xff;
+            for received in read(&corrupted) {
                 received.said.attributes(4).count();
             }
         }

@@ -1,30 +1,29 @@
-//! The last gate: a watchdog, which closes the whole machine.
+//! The watchdog: a gate of last resort that resets the whole machine.
 //!
-//! A watchdog is a timer, in hardware or in the kernel (`softdog`), that restarts its machine unless it is fed
-//! in time. What no gate of packets covers (a process that writes to a shared disk) ends with its machine. So the
-//! watchdog is fed until a deadline as a gate is open until one: whoever feeds it looks at the clock before, and
-//! after the deadline nobody feeds it.
+//! A watchdog is a timer, in hardware or in the kernel (`softdog`), that resets the machine unless it is fed in time.
+//! The reset stops effects that no packet gate covers, such as a process writing to a shared disk. Like a gate, the
+//! watchdog has a deadline T: the feeding thread checks the clock before each feed, and stops feeding after T.
+//!
+//! With the watchdog timeout W and its granularity δ, the worst case is:
 //!
 //! ```text
-//!   feeding                 deadline (T)                                         the machine restarts
+//!   clock check             deadline (T)                                         machine resets
 //!   ──┬───────────────────────┬──────────────┬──────────────────┬──────────────────┬──▶
-//!     │ "is T still to come?" │              │ feeds, after     │ is killed, which │
-//!     └──── at most W + δ ────┼──────────────┘ a pause          │ feeds it too     │
+//!     │ "is now < T?"         │              │ feed, after      │ kill, which also │
+//!     └──── at most W + δ ────┼──────────────┘ a stall          │ feeds the device │
 //!                             └──────────────── at most 3 (W + δ) ─────────────────┘
 //! ```
 //!
-//! A pause between the look and the feeding of more than W + δ does not end: the machine restarts during it. So the
-//! last feeding is before T + W + δ. The kernel feeds the device once more when it is closed without a word, as by a
-//! kill, which comes less than W + δ later. So the restart is before T + 3 (W + δ).
+//! If the thread stalls for more than W + δ between the check and the feed, the machine resets during the stall. The
+//! last feed therefore happens before T + W + δ. The kernel feeds the device once more when it is closed without the
+//! magic character, as by a kill, and that happens less than W + δ later. So the machine resets before T + 3 (W + δ).
 //!
-//! **Whoever ends without a word leaves the timer running**, which is the point: a process that is killed has fed
-//! it for the last time. To disarm it takes a word ("magic close": a `V` is written just before it is closed). A
-//! driver that knows no such word disarms at every close, and is refused; so is one that cannot be disarmed any
-//! more (`nowayout`), which would restart the machine whenever the daemon is stopped in order.
+//! **The timer keeps running if the process is killed.** This is intended. Disarming requires a "magic close": writing
+//! `V` just before closing the device. A driver without magic close disarms on every close, and is rejected. So is a
+//! driver that cannot be disarmed (`nowayout`), which would reset the machine after every graceful daemon shutdown.
 //!
-//! It is fed by a thread of its own, so that no lock and no other work of its process comes between.
-//! `device.rs` is the kernel's side of it. Another process keeps the device open when this one has ended
-//! (`holder.rs`).
+//! A dedicated thread feeds the watchdog, so that no lock or other work in the process can delay it. `device.rs` is the
+//! kernel interface. A separate process keeps the device open after this process has exited (`holder.rs`).
 
 mod device;
 mod holder;
@@ -44,88 +43,90 @@ use std::time::Duration;
 /// Name and identity of the driver for the watchdog in Intel chipsets, which QEMU emulates in every q35 machine.
 const TCO_DRIVER: &str = "iTCO_wdt";
 
-/// A watchdog cannot be armed, fed or disarmed.
+/// A watchdog could not be armed, fed or disarmed.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchdogError {
-    /// There is no such device.
+    /// The device does not exist.
     #[error(
-        "there is no watchdog at {}: load the driver of this machine's (`wdctl` lists them), or `modprobe softdog`",
+        "there is no watchdog at {}; load this machine's watchdog driver (`wdctl` lists the devices), or run \
+         `modprobe softdog`",
         path.display()
     )]
     Missing {
-        /// Where it should be.
+        /// The expected path of the device.
         path: PathBuf,
     },
-    /// Somebody else feeds it.
+    /// Another program has the device open.
     #[error(
-        "{} is in use by another program: `fuser -v {}` names it (systemd: RuntimeWatchdogSec= in \
-         /etc/systemd/system.conf); end it, or give Steadfast another watchdog",
+        "{} is in use by another program; identify it with `fuser -v {}` (for systemd, see RuntimeWatchdogSec= in \
+         /etc/systemd/system.conf) and stop it, or configure another watchdog for Steadfast",
         path.display(), path.display()
     )]
     Busy {
         /// Path of the device.
         path: PathBuf,
     },
-    /// It can be armed, and never disarmed.
+    /// The device cannot be disarmed once it is armed.
     #[error(
-        "{} cannot be disarmed once it is armed (nowayout), so stopping the daemon in order would restart this \
-         node: load its driver with `nowayout=0`",
+        "{} cannot be disarmed once it is armed (nowayout), so a graceful shutdown of the daemon would reset this \
+         node; load its driver with `nowayout=0`",
         path.display()
     )]
     NoWayOut {
         /// Path of the device.
         path: PathBuf,
     },
-    /// It is disarmed when whoever feeds it is killed.
+    /// The device would be disarmed if the feeding process were killed.
     #[error(
-        "{} ({identity}) is disarmed whenever it is closed (it knows no magic close), so it would not restart this \
-         node when the daemon is killed: use another one, such as softdog",
+        "{} ({identity}) does not support magic close and is disarmed whenever it is closed, so it would not reset \
+         this node if the daemon were killed; use another watchdog, such as softdog",
         path.display()
     )]
     NoMagicClose {
         /// Path of the device.
         path: PathBuf,
-        /// What it calls itself.
+        /// The identity that the driver reports.
         identity: String,
     },
     /// The search found only a watchdog that may never reset this virtual machine.
     #[error(
-        "{} is the emulated chipset watchdog (iTCO_wdt) of a virtual machine, which may never reset it: add an \
-         i6300esb watchdog to the virtual machine, or `modprobe softdog`",
+        "{} is an emulated chipset watchdog (iTCO_wdt), which may never reset this virtual machine; add an \
+         i6300esb watchdog to the virtual machine, or run `modprobe softdog`",
         path.display()
     )]
     EmulatedTco {
         /// Path of the device.
         path: PathBuf,
     },
-    /// It does not take the time-out.
+    /// The device does not support the requested timeout.
     #[error(
-        "{} ({identity}) does not take a time-out of {} s{}: set `watchdog_timeout` in steadfast.toml to one that \
-         it takes (`wdctl` shows them)",
-        path.display(), wanted.as_secs(), instead.map_or_else(String::new, |span| format!(", only {} s", span.as_secs()))
+        "{} ({identity}) does not support a timeout of {} s{}; set `watchdog_timeout` in steadfast.toml to a \
+         supported value (see `wdctl`)",
+        path.display(), wanted.as_secs(),
+        instead.map_or_else(String::new, |span| format!(", only {} s", span.as_secs()))
     )]
     Timeout {
         /// Path of the device.
         path: PathBuf,
-        /// What it calls itself.
+        /// The identity that the driver reports.
         identity: String,
-        /// What it was told.
+        /// The requested timeout.
         wanted: Duration,
-        /// What it would have.
+        /// The timeout that the device reported instead, if it could be read.
         instead: Option<Duration>,
     },
-    /// The kernel refused.
-    #[error("cannot {what}: {source}; `dmesg | tail` may say more")]
+    /// A system call failed.
+    #[error("cannot {what}: {source}; see `dmesg | tail` for details")]
     System {
-        /// What was to be done, on what.
+        /// The failed action and its object, phrased to follow "cannot".
         what: String,
-        /// The kernel's word.
+        /// The system error.
         #[source]
         source: std::io::Error,
     },
 }
 
-/// An armed watchdog. Dropping it stops the feeding and disarms nothing.
+/// An armed watchdog. Dropping it stops the feeding but does not disarm the device.
 #[derive(Debug)]
 pub struct Watchdog {
     identity: String,
@@ -135,97 +136,98 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Arms it, or takes over one that a killed process left armed: it is fed `every` so often from now on, until
-    /// the deadline in `until_boot_ns` (see [`crate::boot_now_ns`]), which may be moved at any time.
+    /// Arms the watchdog, or takes over one that a killed process left armed. It is then fed every `feed_interval`
+    /// until the deadline in `deadline_boot_ns` (see [`crate::boot_now_ns`]), which the caller may change at any time.
     ///
     /// # Errors
-    /// [`WatchdogError`]. It is disarmed then, unless it was in use, or that fails too.
+    /// [`WatchdogError`]. The device is then disarmed, unless it was in use or disarming also fails.
     pub fn arm(
         path: &Path,
         timeout: Duration,
-        every: Duration,
-        until_boot_ns: Arc<AtomicU64>,
+        feed_interval: Duration,
+        deadline_boot_ns: Arc<AtomicU64>,
     ) -> Result<Self, WatchdogError> {
         let device = match Device::arm(path, timeout) {
-            // A former daemon was killed.
+            // A previous daemon was killed, and its holder process still has the device open.
             Err(WatchdogError::Busy { .. }) if holder::end(path) => Device::arm(path, timeout),
             armed => armed,
         }?;
         let identity = device.identity().to_owned();
-        let held = match device.copy().and_then(Holder::start) {
-            Ok(held) => held,
+        let holder_process = match device.copy().and_then(Holder::start) {
+            Ok(holder_process) => holder_process,
             Err(source) => {
-                // Why it is refused is the error to report.
+                // Report the original error, not a failure to disarm.
                 let _ = device.disarm();
                 let what = "start the process that keeps the watchdog open".to_owned();
                 return Err(WatchdogError::System { what, source });
             }
         };
         let (disarm, disarmed) = mpsc::channel();
-        let trouble = Arc::new(Mutex::default());
-        let told = trouble.clone();
+        let feed_error = Arc::new(Mutex::default());
+        let shared_feed_error = feed_error.clone();
         let thread = std::thread::Builder::new()
             .name("watchdog".to_owned())
             .spawn(move || {
-                // Where the kernel refuses, it is fed all the same.
+                // The watchdog is also fed without real-time priority.
                 let _ = scheduling::make_real_time();
-                let disarmed = feed(device, every, &until_boot_ns, &disarmed, &told)?;
+                let disarmed = feed(device, feed_interval, &deadline_boot_ns, &disarmed, &shared_feed_error)?;
                 if disarmed {
-                    held.end();
+                    holder_process.end();
                 }
                 Ok(())
             })
-            .map_err(|source| WatchdogError::System { what: "start a thread".to_owned(), source })?;
-        Ok(Self { identity, disarm, trouble, thread })
+            .map_err(|source| WatchdogError::System { what: "start the watchdog thread".to_owned(), source })?;
+        Ok(Self { identity, disarm, trouble: feed_error, thread })
     }
 
-    /// What its driver calls it.
+    /// The identity that the driver reports.
     #[must_use]
     pub fn identity(&self) -> &str {
         &self.identity
     }
 
-    /// Whether it is the Intel TCO watchdog of a virtual machine. QEMU resets the guest at the second expiry of that
-    /// timer, so after twice the timeout; with machine types up to 7.2 it does not by default, and the guest cannot tell.
+    /// Whether this is the Intel TCO watchdog of a virtual machine. QEMU resets the guest at the timer's second expiry,
+    /// that is, after twice the timeout. Machine types up to 7.2 do not reset by default, which a guest cannot detect.
     #[must_use]
     pub fn is_emulated_tco(&self) -> bool {
         self.identity == TCO_DRIVER && crate::is_guest()
     }
 
-    /// Why the latest feeding failed, if it did. It goes on trying.
+    /// The error of the most recent feed, if it failed. The thread keeps trying.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Disarms it. Only for one on which nothing depends any more.
+    /// Disarms the watchdog. Call this only when nothing depends on it any more.
     ///
     /// # Errors
-    /// If the device does not take the word; it restarts the machine then.
+    /// If the magic character cannot be written. The watchdog then resets the machine.
     pub fn disarm(self) -> Result<(), WatchdogError> {
-        // A thread that has ended says below how.
+        // If the thread has already exited, `join` returns its result.
         let _ = self.disarm.send(());
         self.thread.join().unwrap_or_else(|_| {
-            let source = std::io::Error::other("the thread that fed it has failed");
+            let source = std::io::Error::other("the watchdog thread panicked");
             Err(WatchdogError::System { what: "disarm the watchdog".to_owned(), source })
         })
     }
 }
 
-/// Feeds it until it is to be disarmed, and is; or until nobody is left who could say so.
+/// Feeds the device while the deadline is in the future. Returns `true` after disarming it on request, or `false`,
+/// leaving it armed, when the [`Watchdog`] is dropped.
 fn feed(
     device: Device,
-    every: Duration,
-    until_boot_ns: &AtomicU64,
+    feed_interval: Duration,
+    deadline_boot_ns: &AtomicU64,
     disarm: &Receiver<()>,
-    trouble: &Mutex<Option<String>>,
+    feed_error: &Mutex<Option<String>>,
 ) -> Result<bool, WatchdogError> {
     loop {
-        if crate::boot_now_ns() < until_boot_ns.load(Ordering::SeqCst) {
+        if crate::boot_now_ns() < deadline_boot_ns.load(Ordering::SeqCst) {
             let failed = device.feed().err().map(|error| error.to_string());
-            *trouble.lock().unwrap_or_else(PoisonError::into_inner) = failed;
+            *feed_error.lock().unwrap_or_else(PoisonError::into_inner) = failed;
         }
-        match disarm.recv_timeout(every) {
+        match disarm.recv_timeout(feed_interval) {
             Ok(()) => return device.disarm().map(|()| true),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return Ok(false),

@@ -1,35 +1,35 @@
-//! Puts instructions together, with labels in place of distances.
+//! A minimal eBPF assembler that resolves labels to jump offsets.
 
 use super::instruction::{Condition, Helper, Instruction, Register};
 
-/// A place in a program, which may be before or after the jumps to it.
+/// A jump target, which may precede or follow the jumps to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Label(usize);
 
-/// A program in the making.
+/// A program under construction.
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     instructions: Vec<Instruction>,
-    /// The slot of each label, once it is placed.
+    /// The slot of each label, once it is bound.
     labels: Vec<Option<usize>>,
-    /// Which instructions jump, and to which label.
+    /// The index and target of each jump instruction.
     jumps: Vec<(usize, Label)>,
     slots: usize,
 }
 
 impl Assembler {
-    /// A label without a place yet.
+    /// Creates an unbound label.
     pub(crate) fn label(&mut self) -> Label {
         self.labels.push(None);
         Label(self.labels.len() - 1)
     }
 
-    /// Here is where the label's jumps go.
+    /// Binds `label` to the next instruction.
     pub(crate) fn place(&mut self, label: Label) {
         self.labels[label.0] = Some(self.slots);
     }
 
-    /// Adds an instruction.
+    /// Appends an instruction.
     pub(crate) fn push(&mut self, instruction: Instruction) {
         self.slots += instruction.slots();
         self.instructions.push(instruction);
@@ -68,10 +68,10 @@ impl Assembler {
         self.push(Instruction::JumpIfRegister { condition, register, other, by: 0 });
     }
 
-    /// The program, its jumps filled in.
+    /// Resolves the jump offsets and returns the program.
     ///
     /// # Panics
-    /// If a label was never placed. The programs are fixed, and the unit tests assemble each of them.
+    /// If a label was never bound. The programs are fixed, and the unit tests assemble each of them.
     pub(crate) fn finish(mut self) -> Vec<Instruction> {
         let starts: Vec<usize> = self
             .instructions
@@ -83,15 +83,15 @@ impl Assembler {
             })
             .collect();
         for (at, label) in self.jumps {
-            let target = self.labels[label.0].expect("every label of these fixed programs is placed");
-            // The programs are a hundred slots long.
+            let target = self.labels[label.0].expect("every label in these fixed programs is bound");
+            // The programs have fewer than 200 slots, so the offset fits in an `i16`.
             let distance = target.cast_signed() - (starts[at] + 1).cast_signed();
             let distance = i16::try_from(distance).expect("the programs are short");
             match &mut self.instructions[at] {
                 Instruction::Jump { by }
                 | Instruction::JumpIf { by, .. }
                 | Instruction::JumpIfRegister { by, .. } => *by = distance,
-                _ => unreachable!("only jumps are noted as jumps"),
+                _ => unreachable!("`jumps` contains only jump instructions"),
             }
         }
         self.instructions

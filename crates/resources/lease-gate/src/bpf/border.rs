@@ -1,13 +1,13 @@
-//! Programs at the border of an interface, in one of the two ways that the kernel has.
+//! Attaches programs to the ingress and egress hooks of an interface, using one of two kernel mechanisms.
 //!
-//! * **tcx** (kernel 6.6 and later): a list of programs, ours before all others, because any of them can let
-//!   a packet pass or redirect it without asking the next. `tc qdisc del` does not touch it.
-//! * **clsact**: a filter of traffic control. Ours has the first priority, and whatever it lets pass goes on
-//!   to the filters of others. Where another program has made a plain `ingress` qdisc, there is no place for
-//!   filters of what goes out, and the kernel would take ours for one of what comes in.
+//! * **tcx** (Linux 6.6 and later): an ordered list of programs. Ours must be first, because any program can accept or
+//!   redirect a packet without running the next one. `tc qdisc del` does not affect tcx.
+//! * **clsact**: a traffic control (tc) filter. Ours has priority 1, and packets that it passes continue to the other
+//!   filters. If another program has created a plain `ingress` qdisc, there is no egress hook, and the kernel would
+//!   install our egress filter as an ingress filter.
 //!
-//! Neither needs a process or a file to stay: they go with the interface, or when they are taken away. Whose
-//! a program is, its name says, which is made of the node's.
+//! With both mechanisms, a program stays attached without a process or a pinned file, until it is detached or the
+//! interface is removed. A program's name is derived from the node name and identifies its owner.
 
 use super::GATE;
 use super::call::{self, Beside, Hook, Program};
@@ -19,20 +19,20 @@ use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _};
 
-/// The way in use.
+/// The mechanism that attaches programs to interfaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Border {
     Tcx,
-    /// With the number that our filters go by.
+    /// Contains the handle of our tc filters.
     Clsact(u32),
 }
 
-/// One of our programs at an interface.
+/// One of our programs that is attached to an interface.
 #[derive(Debug)]
 pub(crate) struct Attached {
     pub(crate) program: Program,
-    /// No other program sees packets before it, but for the gates of other nodes in the same network namespace: what those
-    /// let pass goes on to the next.
+    /// No other program sees packets before this one, except the gates of other nodes in the same network namespace,
+    /// which hand every packet that they pass to the next program.
     pub(crate) is_first: bool,
 }
 
@@ -49,10 +49,10 @@ const BPF_DESCRIPTOR: u16 = 6;
 const BPF_NAME: u16 = 7;
 const BPF_FLAGS: u16 = 8;
 const BPF_ID: u16 = 11;
-/// The program's verdict is final.
+/// Direct-action mode: the program's return value is the tc verdict.
 const DIRECT: u32 = 1;
 
-/// Both lists of filters of an interface, and each of them.
+/// The parent ID of the clsact qdisc (which the `ingress` qdisc also uses), and the qdisc's handle.
 const CLSACT: u32 = 0xffff_fff1;
 const CLSACT_HANDLE: u32 = 0xffff_0000;
 
@@ -63,6 +63,7 @@ fn hook(direction: Direction) -> Hook {
     }
 }
 
+/// The parent ID of a filter: `TC_H_MAKE(TC_H_CLSACT, TC_H_MIN_INGRESS)` or `TC_H_MAKE(TC_H_CLSACT, TC_H_MIN_EGRESS)`.
 fn parent(direction: Direction) -> u32 {
     match direction {
         Direction::In => 0xffff_fff2,
@@ -71,17 +72,17 @@ fn parent(direction: Direction) -> u32 {
 }
 
 impl Border {
-    /// The better one that this kernel has. `index` is any interface's.
+    /// Selects tcx if the kernel supports it, otherwise clsact. `index` is the index of any interface.
     pub(crate) fn of_this_kernel(index: u32, handle: u32) -> io::Result<Self> {
         match call::query(index, Hook::InterfaceIn) {
             Ok(_) => Ok(Self::Tcx),
-            // No other answer may lead there: what a former gate attached would be looked for in vain.
+            // Only EINVAL may select clsact. After any other error, a previous gate's tcx programs would be missed.
             Err(error) if is(&error, Errno::INVAL) => Ok(Self::Clsact(handle)),
             Err(error) => Err(error),
         }
     }
 
-    /// The numbers of all programs there, in their order; none where the kernel does not list them at once.
+    /// The IDs of all programs on the hook, in execution order. `None` for clsact, which has no such single query.
     pub(crate) fn listed(self, interface: &Interface, direction: Direction) -> io::Result<Option<Vec<u32>>> {
         match self {
             Self::Tcx => call::query(interface.index, hook(direction)).map(Some),
@@ -89,7 +90,7 @@ impl Border {
         }
     }
 
-    /// Our programs there, in their order.
+    /// Our programs on the hook, in execution order.
     pub(crate) fn find(
         self,
         route: &mut Netlink,
@@ -106,7 +107,7 @@ impl Border {
         };
         let (mut ours, mut is_first) = (Vec::new(), true);
         for id in ids {
-            // Without one it has gone meanwhile.
+            // `None` means that the program was unloaded in the meantime.
             let Some(program) = call::program(id)? else { continue };
             if program.name == name {
                 ours.push(Attached { program, is_first });
@@ -118,20 +119,20 @@ impl Border {
         Ok(ours)
     }
 
-    /// Puts a program there, in place of an older one of ours.
+    /// Attaches `program` in the first position, or atomically in place of our older program `replaced`.
     pub(crate) fn attach(
         self,
         route: &mut Netlink,
         interface: &Interface,
         direction: Direction,
         program: &Program,
-        instead_of: Option<&Program>,
+        replaced: Option<&Program>,
     ) -> io::Result<()> {
         match self {
             Self::Tcx => {
-                let beside =
-                    instead_of.map_or(Beside::First, |old| Beside::InsteadOf(old.descriptor.as_fd()));
-                call::attach(interface.index, hook(direction), program.descriptor.as_fd(), beside)
+                let position =
+                    replaced.map_or(Beside::First, |old| Beside::InsteadOf(old.descriptor.as_fd()));
+                call::attach(interface.index, hook(direction), program.descriptor.as_fd(), position)
             }
             Self::Clsact(handle) => {
                 make_clsact(route, interface, direction)?;
@@ -139,8 +140,8 @@ impl Border {
                     .with(BPF_DESCRIPTOR, &program.descriptor.as_raw_fd().to_ne_bytes())
                     .with_text(BPF_NAME, &program.name)
                     .with(BPF_FLAGS, &DIRECT.to_ne_bytes());
-                // Without "exclusive" the old one is replaced, at once.
-                let flags = if instead_of.is_some() { CREATE } else { CREATE | EXCLUSIVE };
+                // Without NLM_F_EXCL, the kernel replaces the old filter atomically.
+                let flags = if replaced.is_some() { CREATE } else { CREATE | EXCLUSIVE };
                 let message =
                     Message::new(NEW_FILTER, flags, &first_filter(interface.index, direction, handle));
                 route.order(message.with_text(KIND, "bpf").with_list(OPTIONS, &options))
@@ -148,7 +149,7 @@ impl Border {
         }
     }
 
-    /// Takes our program away.
+    /// Detaches our program.
     pub(crate) fn detach(
         self,
         route: &mut Netlink,
@@ -174,16 +175,16 @@ struct Filter {
 
 fn filters(route: &mut Netlink, index: u32, direction: Direction) -> io::Result<Vec<Filter>> {
     let request = Message::new(GET_FILTER, 0, &traffic_control(index, 0, parent(direction), 0));
-    let said = match route.list(&request) {
-        // There is no such list of filters.
+    let replies = match route.list(&request) {
+        // The interface has no such qdisc.
         Err(error) if is(&error, Errno::INVAL) || is(&error, Errno::NOENT) => return Ok(Vec::new()),
         other => other?,
     };
-    let filter = |handle, said: &crate::netlink::Reply| {
-        let (mut program, mut ours) = (None, false);
-        for (kind, value) in said.attributes(20) {
+    let filter = |handle, reply: &crate::netlink::Reply| {
+        let (mut program, mut is_bpf) = (None, false);
+        for (kind, value) in reply.attributes(20) {
             match kind {
-                KIND => ours = text(value) == "bpf",
+                KIND => is_bpf = text(value) == "bpf",
                 OPTIONS => {
                     let id = attributes(value).find(|(kind, _)| *kind == BPF_ID);
                     program = id.and_then(|(_, value)| number(value, 0));
@@ -191,12 +192,12 @@ fn filters(route: &mut Netlink, index: u32, direction: Direction) -> io::Result<
                 _ => {}
             }
         }
-        Filter { handle, program: program.filter(|_| ours) }
+        Filter { handle, program: program.filter(|_| is_bpf) }
     };
-    let filters = said.iter().filter(|said| said.kind == NEW_FILTER);
-    // The first thing said of each classifier is itself, with no number.
+    let filters = replies.iter().filter(|reply| reply.kind == NEW_FILTER);
+    // The first message for each classifier describes the classifier itself and has handle 0.
     Ok(filters
-        .filter_map(|said| Some(filter(number(&said.body, 8).filter(|handle| *handle != 0)?, said)))
+        .filter_map(|reply| Some(filter(number(&reply.body, 8).filter(|handle| *handle != 0)?, reply)))
         .collect())
 }
 
@@ -207,24 +208,24 @@ fn make_clsact(route: &mut Netlink, interface: &Interface, direction: Direction)
         Err(_) if direction == Direction::Out && has_plain_ingress(route, interface.index)? => {
             let name = &interface.name;
             Err(io::Error::other(format!(
-                "another program has made an `ingress` qdisc there, which leaves no place for a filter of what \
-                 goes out; install Linux 6.6 or newer, or have that program use `clsact` (`tc qdisc show dev {name}`)"
+                "another program has created an `ingress` qdisc on the interface, which prevents egress filters; \
+                 install Linux 6.6 or newer, or make that program use `clsact` (see `tc qdisc show dev {name}`)"
             )))
         }
         _ => Ok(()),
     }
 }
 
-/// Whether there is an `ingress` qdisc in the place of `clsact`.
+/// Whether the interface has an `ingress` qdisc instead of `clsact`.
 fn has_plain_ingress(route: &mut Netlink, index: u32) -> io::Result<bool> {
     let all = route.list(&Message::new(GET_QDISC, 0, &traffic_control(index, 0, 0, 0)))?;
-    Ok(all.iter().any(|said| {
-        let is_there = number(&said.body, 4) == Some(index) && number(&said.body, 12) == Some(CLSACT);
-        is_there && said.attributes(20).any(|(kind, value)| kind == KIND && text(value) == "ingress")
+    Ok(all.iter().any(|reply| {
+        let is_clsact_parent = number(&reply.body, 4) == Some(index) && number(&reply.body, 12) == Some(CLSACT);
+        is_clsact_parent && reply.attributes(20).any(|(kind, value)| kind == KIND && text(value) == "ingress")
     }))
 }
 
-/// Who made it is not known after a restart. An empty one does nothing.
+/// Removes the qdisc if it has no filters. Its creator is unknown after a restart, but an empty qdisc has no effect.
 fn remove_clsact_if_empty(route: &mut Netlink, index: u32) -> io::Result<()> {
     for direction in Direction::BOTH {
         if !filters(route, index, direction)?.is_empty() {
@@ -238,12 +239,12 @@ fn remove_clsact_if_empty(route: &mut Netlink, index: u32) -> io::Result<()> {
     }
 }
 
-/// Our filter: of the first priority, for all protocols (number 3, in the network's byte order).
+/// The `struct tcmsg` of our filter: priority 1, protocol `ETH_P_ALL` (3, in network byte order).
 fn first_filter(index: u32, direction: Direction, handle: u32) -> [u8; 20] {
     traffic_control(index, handle, parent(direction), (1 << 16) | u32::from(3_u16.to_be()))
 }
 
-/// The structure that every message of traffic control begins with.
+/// Encodes `struct tcmsg`, the header of every traffic control message.
 fn traffic_control(index: u32, handle: u32, parent: u32, info: u32) -> [u8; 20] {
     let mut bytes = [0; 20];
     for (at, value) in [(4, index), (8, handle), (12, parent), (16, info)] {

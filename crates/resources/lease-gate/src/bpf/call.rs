@@ -1,7 +1,7 @@
-//! The system call `bpf(2)`, and what is asked of it here.
+//! Safe wrappers for the `bpf(2)` commands that the gate uses.
 //!
-//! Each command takes a block of numbers, some of them addresses of buffers. It is put together here, from
-//! slices whose lengths are checked, so that nothing outside this file can name a wrong address.
+//! Each command takes a `union bpf_attr`, some of whose fields are pointers to buffers. It is built only in this file,
+//! from slices whose lengths are checked, so that code outside this file cannot pass an invalid pointer.
 #![allow(unsafe_code, reason = "bpf(2) reads and writes buffers through addresses in its argument")]
 
 use super::instruction::Instruction;
@@ -10,15 +10,16 @@ use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 
-/// As long as what kernel 6.6 knows; the rest of a longer block it takes as zeros.
+/// Size of `union bpf_attr` in Linux 6.6. A kernel with a larger union treats the missing bytes as zero.
 const BLOCK: usize = 64 + 64 + 16;
 
-/// Longer than any name of the kernel's objects: 15 bytes and a zero.
+/// Size of the name of a program or map: 15 bytes and a terminating NUL.
 const NAME: usize = 16;
 
-/// No more programs are at one place, nor maps in one program, than this: the kernel has 64 at most.
+/// The kernel allows at most 64 programs on a hook, and 64 maps in a program.
 const MANY: usize = 64;
 
+/// `enum bpf_cmd`.
 #[derive(Debug, Clone, Copy)]
 enum Command {
     MapCreate = 0,
@@ -41,44 +42,44 @@ enum Command {
     Query = 16,
 }
 
-/// The sort of a map.
+/// `enum bpf_map_type`: `BPF_MAP_TYPE_HASH` and `BPF_MAP_TYPE_ARRAY`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum MapKind {
     Hash = 1,
     Array = 2,
 }
 
-/// The sort of a program.
+/// `enum bpf_prog_type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProgramKind {
-    /// At the border of an interface.
+    /// `BPF_PROG_TYPE_SCHED_CLS`: runs on the ingress or egress hook of an interface.
     Interface = 3,
-    /// At a cgroup.
+    /// `BPF_PROG_TYPE_CGROUP_SKB`: runs on the packets of the sockets in a cgroup.
     Cgroup = 8,
 }
 
-/// Where a program is attached.
+/// `enum bpf_attach_type`: `BPF_CGROUP_INET_INGRESS`, `BPF_CGROUP_INET_EGRESS`, `BPF_TCX_INGRESS`, `BPF_TCX_EGRESS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hook {
     CgroupIn = 0,
     CgroupOut = 1,
-    /// Before the traffic control of an interface (kernel 6.6 and later).
+    /// The tcx hooks run before the tc filters of an interface (Linux 6.6 and later).
     InterfaceIn = 46,
     InterfaceOut = 47,
 }
 
-/// How a program is added to those that are there.
+/// The position of a program relative to those already attached.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Beside<'a> {
-    /// Before all others.
+    /// Before all other programs.
     First,
-    /// Beside others (of cgroups, where the order does not matter: all have to agree).
+    /// In addition to the other programs. For cgroups, where order is irrelevant because all must accept a packet.
     Others,
-    /// In place of that one, at once.
+    /// Atomically replacing this program.
     InsteadOf(BorrowedFd<'a>),
 }
 
-/// The block of numbers.
+/// The bytes of a `union bpf_attr`. Fields are addressed by byte offset.
 struct Block([u8; BLOCK]);
 
 impl Block {
@@ -86,47 +87,47 @@ impl Block {
         Self([0; BLOCK])
     }
 
-    fn number(mut self, at: usize, value: u32) -> Self {
-        self.0[at..at + 4].copy_from_slice(&value.to_ne_bytes());
+    fn number(mut self, offset: usize, value: u32) -> Self {
+        self.0[offset..offset + 4].copy_from_slice(&value.to_ne_bytes());
         self
     }
 
-    fn long(mut self, at: usize, value: u64) -> Self {
-        self.0[at..at + 8].copy_from_slice(&value.to_ne_bytes());
+    fn long(mut self, offset: usize, value: u64) -> Self {
+        self.0[offset..offset + 8].copy_from_slice(&value.to_ne_bytes());
         self
     }
 
-    fn descriptor(self, at: usize, value: impl AsFd) -> Self {
-        self.number(at, value.as_fd().as_raw_fd().cast_unsigned())
+    fn descriptor(self, offset: usize, value: impl AsFd) -> Self {
+        self.number(offset, value.as_fd().as_raw_fd().cast_unsigned())
     }
 
-    fn name(mut self, at: usize, name: &str) -> Self {
+    fn name(mut self, offset: usize, name: &str) -> Self {
         let bytes = &name.as_bytes()[..name.len().min(NAME - 1)];
-        self.0[at..at + bytes.len()].copy_from_slice(bytes);
+        self.0[offset..offset + bytes.len()].copy_from_slice(bytes);
         self
     }
 
-    /// A buffer that the kernel reads.
-    fn read_from(self, at: usize, buffer: &[u8]) -> Self {
-        self.long(at, buffer.as_ptr().expose_provenance() as u64)
+    /// Stores a pointer to a buffer that the kernel reads.
+    fn read_from(self, offset: usize, buffer: &[u8]) -> Self {
+        self.long(offset, buffer.as_ptr().expose_provenance() as u64)
     }
 
-    /// A buffer that the kernel writes.
-    fn write_to(self, at: usize, buffer: &mut [u8]) -> Self {
-        self.long(at, buffer.as_mut_ptr().expose_provenance() as u64)
+    /// Stores a pointer to a buffer that the kernel writes.
+    fn write_to(self, offset: usize, buffer: &mut [u8]) -> Self {
+        self.long(offset, buffer.as_mut_ptr().expose_provenance() as u64)
     }
 
-    fn number_at(&self, at: usize) -> u32 {
-        number(&self.0, at)
+    fn number_at(&self, offset: usize) -> u32 {
+        number(&self.0, offset)
     }
 
-    /// Makes the call.
+    /// Invokes `bpf(2)`.
     ///
     /// # Safety
-    /// Every address in the block is that of a buffer which lives until this returns, is as long as the
-    /// command reads or writes there, and is borrowed mutably if it is written.
+    /// Every pointer in the attribute must refer to a buffer that lives until this call returns, is at least as long
+    /// as the command reads or writes, and is borrowed mutably if it is written.
     unsafe fn call(&mut self, command: Command) -> io::Result<i32> {
-        // SAFETY: the block is as long as is said, and the caller answers for the addresses in it.
+        // SAFETY: the attribute is `BPF_ATTR_BYTES` long, and the caller guarantees that the pointers in it are valid.
         let result =
             unsafe { libc::syscall(libc::SYS_bpf, command as libc::c_int, self.0.as_mut_ptr(), BLOCK) };
         if result < 0 {
@@ -135,28 +136,28 @@ impl Block {
         i32::try_from(result).map_err(io::Error::other)
     }
 
-    /// Makes a call that returns a new descriptor.
+    /// Invokes a command that returns a new file descriptor.
     ///
     /// # Safety
-    /// As [`Block::call`].
+    /// As for [`BpfAttr::call`].
     unsafe fn open(&mut self, command: Command) -> io::Result<OwnedFd> {
-        // SAFETY: the caller's.
+        // SAFETY: the caller upholds the contract of `call`.
         let descriptor: RawFd = unsafe { self.call(command)? };
-        // SAFETY: these commands return a descriptor that was just opened, and that nobody else has.
+        // SAFETY: these commands return a newly opened descriptor, which has no other owner.
         Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
     }
 }
 
-fn number(bytes: &[u8], at: usize) -> u32 {
-    let mut four = [0; 4];
-    four.copy_from_slice(&bytes[at..at + 4]);
-    u32::from_ne_bytes(four)
+fn number(bytes: &[u8], offset: usize) -> u32 {
+    let mut field = [0; 4];
+    field.copy_from_slice(&bytes[offset..offset + 4]);
+    u32::from_ne_bytes(field)
 }
 
-/// All values are deadlines.
+/// Every map value is a deadline, stored as a `u64`.
 const VALUE: u32 = 8;
 
-/// A map, with the length of its keys as the kernel knows it, so that no buffer is too short.
+/// An eBPF map. Records the key size that the kernel reports, so that no key buffer can be too short.
 #[derive(Debug)]
 pub(crate) struct Map {
     descriptor: OwnedFd,
@@ -164,18 +165,18 @@ pub(crate) struct Map {
 }
 
 impl Map {
-    /// A new one.
+    /// Creates a map.
     pub(crate) fn create(kind: MapKind, key_bytes: u32, entries_max: u32, name: &str) -> io::Result<Self> {
-        let block = Block::new().number(0, kind as u32).number(4, key_bytes).number(8, VALUE);
-        // SAFETY: there is no address in it.
-        Self::new(unsafe { block.number(12, entries_max).name(28, name).open(Command::MapCreate)? })
+        let attr = Block::new().number(0, kind as u32).number(4, key_bytes).number(8, VALUE);
+        // SAFETY: the attribute contains no pointers.
+        Self::new(unsafe { attr.number(12, entries_max).name(28, name).open(Command::MapCreate)? })
     }
 
-    /// One of which nothing is known; it is asked how long its keys and values are.
+    /// Wraps a map descriptor. Queries the key and value sizes, and rejects a map whose values are not 8 bytes long.
     pub(crate) fn new(descriptor: OwnedFd) -> io::Result<Self> {
         let info = info(descriptor.as_fd(), &mut [0; 80])?;
         if number(&info, 12) != VALUE {
-            return Err(io::Error::other("a map whose values are no deadlines"));
+            return Err(io::Error::other("the values of the eBPF map do not have the size of a deadline"));
         }
         let key_bytes = usize::try_from(number(&info, 8)).map_err(io::Error::other)?;
         Ok(Self { descriptor, key_bytes })
@@ -189,49 +190,49 @@ impl Map {
         self.descriptor.as_raw_fd()
     }
 
-    /// Writes a value.
+    /// Inserts or updates a value.
     pub(crate) fn set(&self, key: &[u8], value: u64) -> io::Result<()> {
         let value = value.to_ne_bytes();
-        let mut block = self.element(key)?.read_from(16, &value);
-        // SAFETY: the key is as long as the map's keys (`element`), the value as its values (`new`).
-        unsafe { block.call(Command::MapUpdate) }.map(drop)
+        let mut attr = self.element(key)?.read_from(16, &value);
+        // SAFETY: the key has the map's key size (checked by `element_attr`), and the value its value size (by `new`).
+        unsafe { attr.call(Command::MapUpdate) }.map(drop)
     }
 
-    /// Reads a value, if the key is there.
+    /// Looks up a value. Returns `None` if the key does not exist.
     pub(crate) fn get(&self, key: &[u8]) -> io::Result<Option<u64>> {
         let mut value = [0; VALUE as usize];
-        let mut block = self.element(key)?.write_to(16, &mut value);
-        // SAFETY: the key is as long as the map's keys (`element`), the value as its values (`new`), and
-        // nobody looks at it before the call returns.
-        match unsafe { block.call(Command::MapLookup) } {
+        let mut attr = self.element(key)?.write_to(16, &mut value);
+        // SAFETY: the key has the map's key size (checked by `element_attr`), and the value its value size (by `new`).
+        // `value` is not accessed until the call returns.
+        match unsafe { attr.call(Command::MapLookup) } {
             Ok(_) => Ok(Some(u64::from_ne_bytes(value))),
             Err(error) if is(&error, Errno::NOENT) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Removes a key; that it is gone is as good.
+    /// Removes a key. A missing key is not an error.
     pub(crate) fn remove(&self, key: &[u8]) -> io::Result<()> {
-        let mut block = self.element(key)?;
-        // SAFETY: the key is as long as the map's keys (`element`).
-        match unsafe { block.call(Command::MapDelete) } {
+        let mut attr = self.element(key)?;
+        // SAFETY: the key has the map's key size (checked by `element_attr`).
+        match unsafe { attr.call(Command::MapDelete) } {
             Err(error) if !is(&error, Errno::NOENT) => Err(error),
             _ => Ok(()),
         }
     }
 
-    /// All keys. Nobody else changes the map meanwhile: there is one daemon.
+    /// Returns all keys. The map does not change during the iteration, because there is only one daemon.
     pub(crate) fn keys(&self) -> io::Result<Vec<Vec<u8>>> {
         let mut all: Vec<Vec<u8>> = Vec::new();
         loop {
             let mut next = vec![0; self.key_bytes];
-            let mut block = match all.last() {
+            let mut attr = match all.last() {
                 Some(last) => self.element(last)?,
                 None => Block::new().descriptor(0, &self.descriptor),
             };
-            block = block.write_to(16, &mut next);
-            // SAFETY: both are as long as the map's keys, and the second is not looked at meanwhile.
-            match unsafe { block.call(Command::MapNextKey) } {
+            attr = attr.write_to(16, &mut next);
+            // SAFETY: both buffers have the map's key size, and `next` is not accessed until the call returns.
+            match unsafe { attr.call(Command::MapNextKey) } {
                 Ok(_) => all.push(next),
                 Err(error) if is(&error, Errno::NOENT) => return Ok(all),
                 Err(error) => return Err(error),
@@ -239,6 +240,7 @@ impl Map {
         }
     }
 
+    /// Builds the attribute of a command on one element. Fails unless `key` has the map's key size.
     fn element(&self, key: &[u8]) -> io::Result<Block> {
         if key.len() != self.key_bytes {
             return Err(io::ErrorKind::InvalidInput.into());
@@ -247,7 +249,7 @@ impl Map {
     }
 }
 
-/// Has the kernel verify a program and take it. What the verifier says is in the error.
+/// Loads a program into the kernel. If the verifier rejects it, the error includes the verifier's last message.
 pub(crate) fn load(kind: ProgramKind, program: &[Instruction], name: &str) -> io::Result<OwnedFd> {
     let mut code = Vec::new();
     for instruction in program {
@@ -262,7 +264,7 @@ pub(crate) fn load(kind: ProgramKind, program: &[Instruction], name: &str) -> io
                     text.trim_end_matches('\0').lines().rev().find(|line| !line.starts_with("processed"));
                 io::Error::new(
                     error.kind(),
-                    format!("{error} ({})", last.unwrap_or("the verifier is silent")),
+                    format!("{error} ({})", last.unwrap_or("the verifier log is empty")),
                 )
             })
         }
@@ -272,58 +274,58 @@ pub(crate) fn load(kind: ProgramKind, program: &[Instruction], name: &str) -> io
 
 fn load_code(kind: ProgramKind, code: &[u8], name: &str, log: &mut [u8]) -> io::Result<OwnedFd> {
     let length = |bytes: usize| u32::try_from(bytes).map_err(io::Error::other);
-    let mut block = Block::new()
+    let mut attr = Block::new()
         .number(0, kind as u32)
         .number(4, length(code.len() / 8)?)
         .read_from(8, code)
         .read_from(16, b"MIT OR Apache-2.0\0")
         .name(48, name);
     if !log.is_empty() {
-        block = block.number(24, 1).number(28, length(log.len())?).write_to(32, log);
+        attr = attr.number(24, 1).number(28, length(log.len())?).write_to(32, log);
     }
-    // SAFETY: the code is as long as is said, the licence ends in a zero, the log is as long as is said
-    // and not looked at meanwhile.
-    unsafe { block.open(Command::ProgramLoad) }
+    // SAFETY: the instruction count and the log size match their buffers, and the license is NUL-terminated. `log` is
+    // not accessed until the call returns.
+    unsafe { attr.open(Command::ProgramLoad) }
 }
 
-/// Attaches a program to a cgroup (a descriptor) or an interface (its number).
-pub(crate) fn attach(target: u32, hook: Hook, program: BorrowedFd<'_>, beside: Beside<'_>) -> io::Result<()> {
-    let of_cgroup = matches!(hook, Hook::CgroupIn | Hook::CgroupOut);
-    // BPF_F_ALLOW_MULTI, BPF_F_REPLACE, BPF_F_BEFORE.
-    let multiple = if of_cgroup { 2 } else { 0 };
-    let flags = match beside {
-        Beside::First => multiple | 8,
-        Beside::Others => multiple,
-        Beside::InsteadOf(_) => multiple | 4,
+/// Attaches a program. `target` is a cgroup's file descriptor or an interface index.
+pub(crate) fn attach(target: u32, hook: Hook, program: BorrowedFd<'_>, position: Beside<'_>) -> io::Result<()> {
+    let is_cgroup = matches!(hook, Hook::CgroupIn | Hook::CgroupOut);
+    // BPF_F_ALLOW_MULTI = 2, BPF_F_REPLACE = 4, BPF_F_BEFORE = 8.
+    let allow_multi = if is_cgroup { 2 } else { 0 };
+    let flags = match position {
+        Beside::First => allow_multi | 8,
+        Beside::Others => allow_multi,
+        Beside::InsteadOf(_) => allow_multi | 4,
     };
-    let mut block =
+    let mut attr =
         Block::new().number(0, target).descriptor(4, program).number(8, hook as u32).number(12, flags);
-    if let Beside::InsteadOf(old) = beside {
-        block = block.descriptor(16, old);
+    if let Beside::InsteadOf(old) = position {
+        attr = attr.descriptor(16, old);
     }
-    // SAFETY: there is no address in it.
-    unsafe { block.call(Command::Attach) }.map(drop)
+    // SAFETY: the attribute contains no pointers.
+    unsafe { attr.call(Command::Attach) }.map(drop)
 }
 
-/// Takes a program away from where it is attached.
+/// Detaches a program from a hook.
 pub(crate) fn detach(target: u32, hook: Hook, program: BorrowedFd<'_>) -> io::Result<()> {
-    let mut block = Block::new().number(0, target).descriptor(4, program).number(8, hook as u32);
-    // SAFETY: there is no address in it.
-    unsafe { block.call(Command::Detach) }.map(drop)
+    let mut attr = Block::new().number(0, target).descriptor(4, program).number(8, hook as u32);
+    // SAFETY: the attribute contains no pointers.
+    unsafe { attr.call(Command::Detach) }.map(drop)
 }
 
-/// The numbers of the programs that are attached there.
+/// Returns the IDs of the programs attached to a hook.
 pub(crate) fn query(target: u32, hook: Hook) -> io::Result<Vec<u32>> {
     let mut ids = [0; MANY * 4];
-    let mut block = Block::new().number(0, target).number(4, hook as u32);
-    block = block.write_to(16, &mut ids).number(24, 64);
-    // SAFETY: the buffer has room for as many as is said (MANY is 64), and is not looked at meanwhile.
-    unsafe { block.call(Command::Query)? };
-    let count = usize::try_from(block.number_at(24)).unwrap_or(MANY).min(MANY);
+    let mut attr = Block::new().number(0, target).number(4, hook as u32);
+    attr = attr.write_to(16, &mut ids).number(24, 64);
+    // SAFETY: `ids` has room for the 64 IDs requested (`IDS_MAX` is 64), and is not accessed until the call returns.
+    unsafe { attr.call(Command::Query)? };
+    let count = usize::try_from(attr.number_at(24)).unwrap_or(MANY).min(MANY);
     Ok((0..count).map(|index| number(&ids, index * 4)).collect())
 }
 
-/// A program that the kernel has.
+/// A loaded program, with the IDs of its maps.
 #[derive(Debug)]
 pub(crate) struct Program {
     pub(crate) descriptor: OwnedFd,
@@ -332,18 +334,18 @@ pub(crate) struct Program {
     pub(crate) maps: Vec<u32>,
 }
 
-/// The program of that number. It may have gone meanwhile.
+/// Opens the program with this ID. Returns `None` if it has been unloaded.
 pub(crate) fn program(id: u32) -> io::Result<Option<Program>> {
-    let mut block = Block::new().number(0, id);
-    // SAFETY: there is no address in it.
-    match unsafe { block.open(Command::ProgramById) } {
+    let mut attr = Block::new().number(0, id);
+    // SAFETY: the attribute contains no pointers.
+    match unsafe { attr.open(Command::ProgramById) } {
         Ok(descriptor) => described(descriptor).map(Some),
         Err(error) if is(&error, Errno::NOENT) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// What the kernel says of a program.
+/// Reads the ID, name and map IDs of a program from its `struct bpf_prog_info`.
 pub(crate) fn described(descriptor: OwnedFd) -> io::Result<Program> {
     let mut maps = [0; MANY * 4];
     let mut request = [0; 80];
@@ -361,52 +363,52 @@ pub(crate) fn described(descriptor: OwnedFd) -> io::Result<Program> {
     })
 }
 
-/// The map of that number.
+/// Opens the map with this ID.
 pub(crate) fn map(id: u32) -> io::Result<Map> {
-    let mut block = Block::new().number(0, id);
-    // SAFETY: there is no address in it.
-    Map::new(unsafe { block.open(Command::MapById)? })
+    let mut attr = Block::new().number(0, id);
+    // SAFETY: the attribute contains no pointers.
+    Map::new(unsafe { attr.open(Command::MapById)? })
 }
 
-/// What the kernel says of an object: of a program, type, number, … the first 80 bytes of it.
+/// Returns the first 80 bytes of an object's `struct bpf_prog_info` or `struct bpf_map_info`.
 fn info(object: BorrowedFd<'_>, request: &mut [u8; 80]) -> io::Result<[u8; 80]> {
-    let mut block = Block::new().descriptor(0, object).number(4, 80).write_to(8, request);
-    // SAFETY: the buffer is as long as is said. The only address that can be in it is that of the list of
-    // maps in `described`, which has room for as many as is said there and lives until this returns.
-    unsafe { block.call(Command::Info)? };
+    let mut attr = Block::new().descriptor(0, object).number(4, 80).write_to(8, request);
+    // SAFETY: `request` is 80 bytes long, as declared. The only pointer that it can contain is the map ID buffer of
+    // `describe_program`, which has room for the count given there and lives until this call returns.
+    unsafe { attr.call(Command::Info)? };
     Ok(*request)
 }
 
-/// Has the kernel run a program on a frame; the verdict.
+/// Runs a program on a frame in the kernel (`BPF_PROG_TEST_RUN`), and returns its verdict.
 #[cfg(test)]
 pub(crate) fn run(program: BorrowedFd<'_>, frame: &[u8]) -> io::Result<i32> {
     let length = u32::try_from(frame.len()).map_err(io::Error::other)?;
-    let mut block = Block::new().descriptor(0, program).number(8, length).read_from(16, frame);
-    // SAFETY: the frame is as long as is said; nothing is written.
-    unsafe { block.call(Command::TestRun)? };
-    Ok(block.number_at(4).cast_signed())
+    let mut attr = Block::new().descriptor(0, program).number(8, length).read_from(16, frame);
+    // SAFETY: `length` is the length of `frame`, and no output buffer is passed.
+    unsafe { attr.call(Command::TestRun)? };
+    Ok(attr.number_at(4).cast_signed())
 }
 
-/// The names of all programs and maps that the kernel has.
+/// The names of all programs and maps loaded in the kernel.
 #[cfg(test)]
 pub(crate) fn all_names() -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for (next, open, name_at) in
+    for (next, open, name_offset) in
         [(Command::ProgramNext, Command::ProgramById, 64), (Command::MapNext, Command::MapById, 24)]
     {
         let mut id = 0;
         loop {
-            let mut block = Block::new().number(0, id);
-            // SAFETY: there is no address in it.
-            match unsafe { block.call(next) } {
-                Ok(_) => id = block.number_at(4),
+            let mut attr = Block::new().number(0, id);
+            // SAFETY: the attribute contains no pointers.
+            match unsafe { attr.call(next) } {
+                Ok(_) => id = attr.number_at(4),
                 Err(error) if is(&error, Errno::NOENT) => break,
                 Err(error) => return Err(error),
             }
-            // SAFETY: there is no address in it.
+            // SAFETY: the attribute contains no pointers.
             let Ok(object) = (unsafe { Block::new().number(0, id).open(open) }) else { continue };
             let info = info(object.as_fd(), &mut [0; 80])?;
-            let name = info[name_at..name_at + NAME].split(|byte| *byte == 0).next().unwrap_or_default();
+            let name = info[name_offset..name_offset + NAME].split(|byte| *byte == 0).next().unwrap_or_default();
             names.push(String::from_utf8_lossy(name).into_owned());
         }
     }

@@ -1,7 +1,7 @@
-//! The gates of processes: a program and a map of one deadline at each gated cgroup.
+//! Cgroup gates: each gated cgroup has a program and a map that holds one deadline.
 //!
-//! A cgroup holds its program, so both go when it does. One that is made anew at the same path is another
-//! cgroup, without a gate; its number tells.
+//! The cgroup references the program, so the program and its map are freed with the cgroup. A cgroup that is recreated
+//! at the same path has no gate; it is recognized by its different ID.
 
 use super::call::{self, Beside, Hook, Map, MapKind, Program, ProgramKind};
 use super::program::cgroup_gate;
@@ -15,20 +15,20 @@ use std::path::{Path, PathBuf};
 
 const HOOKS: [Hook; 2] = [Hook::CgroupIn, Hook::CgroupOut];
 
-/// The map has one value, at this key.
+/// The key of the map's only value.
 const ONLY: [u8; 4] = [0; 4];
 
-/// The gated cgroups that this process knows of.
+/// The gated cgroups known to this process.
 #[derive(Debug)]
 pub(super) struct Cgroups {
-    /// Of the programs and maps.
+    /// The name of the programs and maps.
     name: String,
     known: BTreeMap<PathBuf, Gated>,
 }
 
 #[derive(Debug)]
 struct Gated {
-    /// The number of the cgroup: the inode of its folder.
+    /// The cgroup ID, which is the inode number of its directory.
     number: u64,
     deadline: Map,
     program: Program,
@@ -39,54 +39,54 @@ impl Cgroups {
         Self { name: format!("{name}_cg"), known: BTreeMap::new() }
     }
 
-    /// Writes its deadline; gates it first, if it is not gated yet.
+    /// Sets the deadline of a cgroup, and installs its gate first if necessary.
     pub(super) fn set(&mut self, path: &Path, deadline_boot_ns: u64) -> Result<(), GateError> {
-        // A renewal asks the kernel for nothing: its answer might have to wait for others who change cgroups.
-        let (folder, number) = folder(path)?;
-        if let Some(gated) = self.known.get(path).filter(|gated| gated.number == number) {
+        // A renewal must not query the cgroup's programs: the query can block while other processes modify cgroups.
+        let (dir, cgroup_id) = folder(path)?;
+        if let Some(gated) = self.known.get(path).filter(|gated| gated.number == cgroup_id) {
             let written = gated.deadline.set(&ONLY, deadline_boot_ns);
             return written.map_err(system(format!("set the deadline of the cgroup {}", path.display())));
         }
-        has_programs(path, &folder)?;
-        let put = put(&folder, number, &self.name, Some(deadline_boot_ns));
-        if let Some(gated) = put.map_err(system(format!("gate the cgroup {}", path.display())))? {
+        has_programs(path, &dir)?;
+        let installed = put(&dir, cgroup_id, &self.name, Some(deadline_boot_ns));
+        if let Some(gated) = installed.map_err(system(format!("gate the cgroup {}", path.display())))? {
             self.known.insert(path.to_owned(), gated);
         }
         Ok(())
     }
 
-    /// Its deadline, if it is gated, also by a former daemon.
+    /// The deadline of a cgroup, or `None` if it is not gated. Adopts a gate that a previous daemon installed.
     pub(super) fn deadline(&mut self, path: &Path) -> Result<Option<u64>, GateError> {
-        let (folder, number) = open(path)?;
-        let reading = || system(format!("read the gate of the cgroup {}", path.display()));
-        if self.known.get(path).is_none_or(|gated| gated.number != number) {
+        let (dir, cgroup_id) = open(path)?;
+        let read_error = || system(format!("read the gate of the cgroup {}", path.display()));
+        if self.known.get(path).is_none_or(|gated| gated.number != cgroup_id) {
             self.known.remove(path);
-            if let Some(gated) = put(&folder, number, &self.name, None).map_err(reading())? {
+            if let Some(gated) = put(&dir, cgroup_id, &self.name, None).map_err(read_error())? {
                 self.known.insert(path.to_owned(), gated);
             }
         }
         let Some(gated) = self.known.get(path) else { return Ok(None) };
-        gated.deadline.get(&ONLY).map_err(reading())
+        gated.deadline.get(&ONLY).map_err(read_error())
     }
 
-    /// Takes its gate away. A cgroup that is gone has none.
+    /// Removes the gate of a cgroup. A cgroup that no longer exists is not an error.
     pub(super) fn remove(&mut self, path: &Path) -> Result<(), GateError> {
         self.known.remove(path);
-        let folder = match open(path) {
+        let dir = match open(path) {
             Err(GateError::NoCgroup { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 return Ok(());
             }
             other => other?.0,
         };
-        let take = || -> io::Result<()> {
+        let detach_all = || -> io::Result<()> {
             for hook in HOOKS {
-                while let Some(found) = find(&folder, hook, &self.name)? {
-                    call::detach(target(&folder), hook, found.descriptor.as_fd())?;
+                while let Some(found) = find(&dir, hook, &self.name)? {
+                    call::detach(target(&dir), hook, found.descriptor.as_fd())?;
                 }
             }
             Ok(())
         };
-        take().map_err(system(format!("remove the gate of the cgroup {}", path.display())))
+        detach_all().map_err(system(format!("remove the gate of the cgroup {}", path.display())))
     }
 
     pub(super) fn remove_all(mut self) -> Result<(), GateError> {
@@ -94,26 +94,26 @@ impl Cgroups {
         paths.iter().try_for_each(|path| self.remove(path))
     }
 
-    /// Puts programs back that somebody took away, and forgets cgroups that are gone; how many were mended.
+    /// Reattaches programs that were detached externally, and forgets removed cgroups. Returns the number repaired.
     pub(super) fn mend(&mut self) -> usize {
-        let mut mended = 0;
+        let mut repaired = 0;
         self.known.retain(|path, gated| {
-            let Ok((folder, number)) = open(path) else { return false };
-            if number == gated.number {
-                // One that cannot be mended now is tried again the next time.
-                mended += usize::from(complete(&folder, &self.name, &gated.program).unwrap_or(false));
+            let Ok((dir, cgroup_id)) = open(path) else { return false };
+            if cgroup_id == gated.number {
+                // A failed repair is retried on the next call.
+                repaired += usize::from(complete(&dir, &self.name, &gated.program).unwrap_or(false));
             }
-            number == gated.number
+            cgroup_id == gated.number
         });
-        mended
+        repaired
     }
 }
 
-/// Takes up the gate that is there, or makes one, if a deadline is given.
-fn put(folder: &OwnedFd, number: u64, name: &str, deadline: Option<u64>) -> io::Result<Option<Gated>> {
+/// Adopts the cgroup's existing gate. If there is none, creates one, provided that `deadline` is given.
+fn put(dir: &OwnedFd, cgroup_id: u64, name: &str, deadline: Option<u64>) -> io::Result<Option<Gated>> {
     let mut found = None;
     for hook in HOOKS {
-        found = found.or(find(folder, hook, name)?);
+        found = found.or(find(dir, hook, name)?);
     }
     let map = found.as_ref().and_then(|found| found.maps.first().copied());
     let map = match (map, deadline) {
@@ -121,34 +121,34 @@ fn put(folder: &OwnedFd, number: u64, name: &str, deadline: Option<u64>) -> io::
         (None, Some(_)) => Map::create(MapKind::Array, 4, 1, name)?,
         (None, None) => return Ok(None),
     };
-    // Before the program is there, so that nothing is dropped that may pass.
+    // Set the deadline before attaching the program, so that no permitted packet is dropped.
     if let Some(deadline) = deadline {
         map.set(&ONLY, deadline)?;
     }
     let program =
         call::load(ProgramKind::Cgroup, &cgroup_gate(map.descriptor()), name).and_then(call::described)?;
-    complete(folder, name, &program)?;
-    Ok(Some(Gated { number, deadline: map, program }))
+    complete(dir, name, &program)?;
+    Ok(Some(Gated { number: cgroup_id, deadline: map, program }))
 }
 
-/// Has this program at both hooks, and no older one; whether anything was missing.
-fn complete(folder: &OwnedFd, name: &str, program: &Program) -> io::Result<bool> {
+/// Attaches `program` to both hooks, replacing an older program of ours. Returns whether either hook lacked it.
+fn complete(dir: &OwnedFd, name: &str, program: &Program) -> io::Result<bool> {
     let mut missing = false;
     for hook in HOOKS {
-        let found = find(folder, hook, name)?;
+        let found = find(dir, hook, name)?;
         if found.as_ref().is_some_and(|found| found.id == program.id) {
             continue;
         }
-        let beside = found.as_ref().map_or(Beside::Others, |old| Beside::InsteadOf(old.descriptor.as_fd()));
-        call::attach(target(folder), hook, program.descriptor.as_fd(), beside)?;
+        let position = found.as_ref().map_or(Beside::Others, |old| Beside::InsteadOf(old.descriptor.as_fd()));
+        call::attach(target(dir), hook, program.descriptor.as_fd(), position)?;
         missing = true;
     }
     Ok(missing)
 }
 
-/// Our program there, if one is.
-fn find(folder: &OwnedFd, hook: Hook, name: &str) -> io::Result<Option<Program>> {
-    for id in call::query(target(folder), hook)? {
+/// Returns our program on the hook, if one is attached.
+fn find(dir: &OwnedFd, hook: Hook, name: &str) -> io::Result<Option<Program>> {
+    for id in call::query(target(dir), hook)? {
         if let Some(found) = call::program(id)?.filter(|found| found.name == name) {
             return Ok(Some(found));
         }
@@ -156,30 +156,30 @@ fn find(folder: &OwnedFd, hook: Hook, name: &str) -> io::Result<Option<Program>>
     Ok(None)
 }
 
-fn target(folder: &OwnedFd) -> u32 {
-    folder.as_raw_fd().cast_unsigned()
+fn target(dir: &OwnedFd) -> u32 {
+    dir.as_raw_fd().cast_unsigned()
 }
 
 fn open(path: &Path) -> Result<(OwnedFd, u64), GateError> {
-    let (folder, number) = folder(path)?;
-    has_programs(path, &folder)?;
-    Ok((folder, number))
+    let (dir, cgroup_id) = folder(path)?;
+    has_programs(path, &dir)?;
+    Ok((dir, cgroup_id))
 }
 
-/// The folder and its number, whatever it is.
+/// Opens a directory and returns its inode number, without checking that it is a cgroup.
 fn folder(path: &Path) -> Result<(OwnedFd, u64), GateError> {
     let open = || -> io::Result<(OwnedFd, u64)> {
-        let folder =
+        let dir =
             rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-        let number = rustix::fs::fstat(&folder)?.st_ino;
-        Ok((folder, number))
+        let cgroup_id = rustix::fs::fstat(&dir)?.st_ino;
+        Ok((dir, cgroup_id))
     };
     open().map_err(|source| GateError::NoCgroup { path: path.to_owned(), source })
 }
 
-/// An error unless it is a cgroup of version 2, which the kernel says only when asked for its programs.
-fn has_programs(path: &Path, folder: &OwnedFd) -> Result<(), GateError> {
-    match call::query(target(folder), Hook::CgroupIn) {
+/// Fails unless the directory is a cgroup v2, which is detected by querying its programs.
+fn has_programs(path: &Path, dir: &OwnedFd) -> Result<(), GateError> {
+    match call::query(target(dir), Hook::CgroupIn) {
         Err(source) if is(&source, Errno::BADF) || is(&source, Errno::INVAL) => {
             Err(GateError::NoCgroup { path: path.to_owned(), source })
         }

@@ -1,18 +1,18 @@
-//! The instructions of the kernel's virtual machine that the gate's programs are made of, as values.
+//! The subset of the eBPF instruction set that the gate's programs use.
 //!
-//! Only those. Each becomes eight bytes (sixteen where it carries the descriptor of a map), and prints as
-//! the line that a disassembler would show; the unit tests of the programs read those lines.
+//! Each instruction is encoded as one 8-byte slot (two for a map descriptor), and is displayed in disassembler syntax.
+//! The unit tests of the programs compare these listings.
 
 use std::fmt;
 
-/// A register. R0 is what a call returns, R1 to R5 are its arguments and lost by it, R6 to R9 survive it,
-/// R10 is the end of the stack and cannot be written.
+/// An eBPF register. R0 holds the return value, R1 to R5 hold arguments and are clobbered by calls, R6 to R9 are
+/// callee-saved, and R10 is the read-only frame pointer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Register(pub(crate) u8);
 
-/// What a call returns, and the verdict at the end.
+/// The return value of a helper call, and the verdict on exit.
 pub(crate) const R0: Register = Register(0);
-/// The first argument; the packet, when the program begins.
+/// The first argument. Points to the packet's `struct __sk_buff` on entry.
 pub(crate) const R1: Register = Register(1);
 /// The second argument.
 pub(crate) const R2: Register = Register(2);
@@ -20,18 +20,18 @@ pub(crate) const R2: Register = Register(2);
 pub(crate) const R3: Register = Register(3);
 /// The fourth argument.
 pub(crate) const R4: Register = Register(4);
-/// Kept over calls.
+/// Callee-saved.
 pub(crate) const R6: Register = Register(6);
-/// Kept over calls.
+/// Callee-saved.
 pub(crate) const R7: Register = Register(7);
-/// Kept over calls.
+/// Callee-saved.
 pub(crate) const R8: Register = Register(8);
-/// Kept over calls.
+/// Callee-saved.
 pub(crate) const R9: Register = Register(9);
-/// The end of the stack.
+/// The frame pointer, R10. Stack variables have negative offsets from it.
 pub(crate) const STACK: Register = Register(10);
 
-/// How many bytes are read or written.
+/// The size of a memory access, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Width {
     One,
@@ -40,18 +40,18 @@ pub(crate) enum Width {
     Eight,
 }
 
-/// A function of the kernel.
+/// A kernel helper function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Helper {
-    /// (map, key) to a pointer to the value, or zero.
+    /// `bpf_map_lookup_elem(map, key)`: returns a pointer to the value, or null.
     MapLookup,
-    /// (packet, offset, to, length) to zero, or an error beyond the packet's end.
+    /// `bpf_skb_load_bytes(skb, offset, to, len)`: returns 0, or an error if the range exceeds the packet.
     LoadBytes,
-    /// To the nanoseconds of CLOCK_BOOTTIME.
+    /// `bpf_ktime_get_boot_ns()`: returns `CLOCK_BOOTTIME` in nanoseconds.
     BootTime,
 }
 
-/// When a jump is taken; of unsigned numbers.
+/// The condition of a jump (`BPF_JEQ`, `BPF_JNE`, `BPF_JGE`). Comparisons are unsigned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Condition {
     Equal,
@@ -59,7 +59,7 @@ pub(crate) enum Condition {
     AtLeast,
 }
 
-/// One instruction. Jumps are relative to the next one, in units of eight bytes.
+/// One instruction. Jump offsets are relative to the next instruction, in 8-byte slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Instruction {
     /// `to = from`
@@ -68,23 +68,23 @@ pub(crate) enum Instruction {
     Set { to: Register, value: i32 },
     /// `to += value`
     Add { to: Register, value: i32 },
-    /// `to` from the network's byte order to the machine's, 16 bits.
+    /// `to = ntohs(to)`
     FromNetwork16 { to: Register },
     /// `to = *(base + offset)`
     Load { width: Width, to: Register, base: Register, offset: i16 },
     /// `*(base + offset) = value`
     Store { width: Width, base: Register, offset: i16, value: i32 },
-    /// `to` = the map of that descriptor; two slots long.
+    /// Loads the address of the map with this file descriptor into `to`. Occupies two slots.
     Map { to: Register, descriptor: i32 },
-    /// Calls the kernel.
+    /// Calls a kernel helper.
     Call(Helper),
-    /// Goes on elsewhere.
+    /// Jumps unconditionally.
     Jump { by: i16 },
-    /// Goes on elsewhere, if the register and the value are so.
+    /// Jumps if the comparison of a register with an immediate value is true.
     JumpIf { condition: Condition, register: Register, value: i32, by: i16 },
-    /// Goes on elsewhere, if the two registers are so.
+    /// Jumps if the comparison of two registers is true.
     JumpIfRegister { condition: Condition, register: Register, other: Register, by: i16 },
-    /// Ends with the verdict in R0.
+    /// Returns the verdict in R0.
     Exit,
 }
 
@@ -121,20 +121,20 @@ impl Condition {
     }
 }
 
-/// Operation, registers, offset, value: the slot of eight bytes, in the machine's byte order.
-fn slot(operation: u8, to: u8, from: u8, offset: i16, value: i32) -> [u8; 8] {
+/// Encodes a `struct bpf_insn` (opcode, registers, offset, immediate) in native byte order.
+fn slot(opcode: u8, to: u8, from: u8, offset: i16, value: i32) -> [u8; 8] {
     let registers = if cfg!(target_endian = "little") { to | (from << 4) } else { (to << 4) | from };
     let ([o1, o2], [v1, v2, v3, v4]) = (offset.to_ne_bytes(), value.to_ne_bytes());
-    [operation, registers, o1, o2, v1, v2, v3, v4]
+    [opcode, registers, o1, o2, v1, v2, v3, v4]
 }
 
 impl Instruction {
-    /// How many slots of eight bytes it takes.
+    /// The number of 8-byte slots that the instruction occupies.
     pub(crate) fn slots(self) -> usize {
         if matches!(self, I::Map { .. }) { 2 } else { 1 }
     }
 
-    /// Its bytes.
+    /// Appends the encoded instruction to `into`.
     pub(crate) fn encode(self, into: &mut Vec<u8>) {
         into.extend(match self {
             I::Move { to, from } => slot(0xbf, to.0, from.0, 0, 0),
@@ -143,7 +143,7 @@ impl Instruction {
             I::FromNetwork16 { to } => slot(0xdc, to.0, 0, 0, 16),
             I::Load { width, to, base, offset } => slot(0x61 | width.code(), to.0, base.0, offset, 0),
             I::Store { width, base, offset, value } => slot(0x62 | width.code(), base.0, 0, offset, value),
-            // From 1: the value is a descriptor.
+            // Source register 1 is BPF_PSEUDO_MAP_FD: the immediate is a map file descriptor.
             I::Map { to, descriptor } => slot(0x18, to.0, 1, 0, descriptor),
             I::Call(helper) => slot(0x85, 0, 0, 0, helper.number()),
             I::Jump { by } => slot(0x05, 0, 0, by, 0),
@@ -220,7 +220,7 @@ impl fmt::Display for Instruction {
 mod tests {
     use super::*;
 
-    /// The bytes that clang and the kernel's own documents give for these.
+    /// The expected bytes are those that clang emits and the kernel documentation specifies.
     #[test]
     fn every_instruction_has_the_bytes_that_the_kernel_documents() {
         let known: [(Instruction, [u8; 8]); 11] = [

@@ -1,33 +1,33 @@
-//! The gate's programs.
+//! The eBPF programs of the gate. The documentation of each generator function shows the equivalent C.
 //!
-//! *Of an address*, at the border of every interface. Each packet is asked whose it is: going out, who it
-//! says sends it; coming in, whom it is for. If that address is in the map and its deadline has passed, the
-//! packet is dropped. All else goes on as if no gate were there, to the next program.
+//! The **address program** runs on the ingress and egress hooks of every interface. It looks up the addresses listed
+//! below in the deadline map, and drops the packet if one of them has an expired deadline. Every other packet continues
+//! to the next program, as if the gate did not exist.
 //!
-//! | Packet | Going out, it is of | Coming in, it is of |
+//! | Packet | Checked on egress | Checked on ingress |
 //! |---|---|---|
-//! | IPv4, IPv6 | its sender | its receiver |
-//! | ARP | whom it says it is from; one that asks in nobody's name, whom it asks for | nobody |
-//! | neighbour advertisement | also whom it speaks of | its receiver |
-//! | neighbour solicitation in nobody's name | also whom it asks for | its receiver |
+//! | IPv4, IPv6 | source address | destination address |
+//! | ARP | sender IP; for a probe (sender 0.0.0.0), target IP | not filtered |
+//! | Neighbor Advertisement | source and target address | destination address |
+//! | Neighbor Solicitation from `::` (duplicate address detection) | source and target address | destination address |
 //!
-//! Why a direction each: a node that does not own the address is a client of it like any other, and its own
-//! packets *to* the owner, and the owner's *from* there, must pass. Why nothing of ARP and of multicast is
-//! dropped coming in: the answer is what is effective, and it is dropped going out; while what the new owner
-//! announces has to be learnt here too. (ARP and solicitations in nobody's name are how a claim begins:
-//! an owner that is just taking the address would take them for a second claim.)
+//! Each direction checks only the local side, because a node that does not own an address is an ordinary client of it:
+//! its packets *to* the owner, and the replies *from* the owner, must pass. Incoming ARP and multicast are never
+//! dropped: only the reply has an effect, and the reply is dropped on egress, while this node must still learn from the
+//! announcements of the new owner. ARP probes and duplicate address detection are dropped because they are the first
+//! step in claiming an address: a new owner that is acquiring the address would interpret them as a conflict.
 //!
-//! Tags of VLANs: the kernel keeps the outermost apart from the packet where the interface can write it by
-//! itself, and in the packet otherwise; up to two in the packet are stepped over (802.1Q, 802.1ad).
+//! VLAN tags: the kernel keeps the outermost tag in the packet's metadata if the interface supports tag offload, and in
+//! the packet data otherwise. The program skips up to two tags in the packet data (802.1Q, 802.1ad).
 //!
-//! *Of a cgroup*: drops every packet of the processes in it, once the deadline has passed.
+//! The **cgroup program** drops every packet of the processes in a cgroup once the cgroup's deadline has expired.
 
 use super::assembler::{Assembler, Label};
 use super::instruction::{
     Condition, Helper, Instruction, R0, R1, R2, R3, R4, R6, R7, R8, R9, Register, STACK, Width,
 };
 
-/// Which way packets go, as seen from this host.
+/// The direction of a packet, relative to this host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Direction {
     In,
@@ -39,18 +39,18 @@ impl Direction {
     pub(crate) const BOTH: [Self; 2] = [Self::In, Self::Out];
 }
 
-/// What the packets of an interface begin with.
+/// The first header in the packets of an interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Framing {
-    /// Addresses and type of Ethernet.
+    /// An Ethernet header.
     Ethernet,
-    /// The IP packet itself, as of tunnels.
+    /// The IP header, without a link-layer header, as on tunnels.
     Bare,
 }
 
-/// To the next program, as if this one were not there.
+/// Verdict: continue with the next program or filter (`TCX_NEXT` has the same value).
 const NEXT: i32 = -1;
-/// Dropped.
+/// Verdict: drop the packet (`TCX_DROP` has the same value).
 const DROP: i32 = 2;
 
 const IPV4: i32 = 0x0800;
@@ -63,63 +63,95 @@ const ICMPV6: i32 = 58;
 const SOLICITATION: i32 = 135;
 const ADVERTISEMENT: i32 = 136;
 
-/// Where, from the end of the stack, the key is put together: 16 bytes, as of IPv6.
+/// Stack offset of the map key, a 16-byte IPv6 address.
 const KEY: i16 = -16;
-/// The last four bytes of it: an IPv4 address is the IPv6 address ::ffff:a.b.c.d.
+/// Stack offset of the last 4 bytes of the key. The IPv4 address a.b.c.d has the key `::ffff:a.b.c.d`.
 const KEY_IPV4: i16 = -4;
-/// Where what is looked at in passing is put.
+/// Stack offset of a scratch buffer for header fields.
 const SCRATCH: i16 = -24;
-/// Where the packet's description has its protocol (`struct __sk_buff`).
+/// `offsetof(struct __sk_buff, protocol)`.
 const PROTOCOL: i16 = 16;
 
-/// Says that the bytes at [`KEY`] before the IPv4 address are zeros and ffff.
+/// Bytes 8 to 11 of an IPv4-mapped IPv6 address.
 const MAPPED: i32 = i32::from_ne_bytes([0, 0, 0xff, 0xff]);
 
-/// The program of an address, for one direction and the packets of one sort of interface.
+/// Generates the address program for one direction and framing. `map` is the file descriptor of the deadline map.
+///
+/// ```text
+/// #define LOAD(offset, to, len) if (bpf_skb_load_bytes(skb, l3 + offset, to, len)) return TC_ACT_UNSPEC
+/// #define CHECK(key) if ((deadline = bpf_map_lookup_elem(&map, key)) && bpf_ktime_get_boot_ns() >= *deadline) \
+///                        return TC_ACT_SHOT
+///
+/// int address_gate(struct __sk_buff *skb) {               // R6 = skb, R7 = proto, R8 = l3
+///     u8 key[16] = "::ffff:0.0.0.0";                      // in binary; the prefix is written for IPv4 and ARP only
+///     ...                                                 // set proto and l3: emit_parse_link_header
+///     if (proto == ETH_P_IP) {
+///         LOAD(EGRESS ? 12 : 16, key + 12, 4);            // iphdr.saddr : iphdr.daddr
+///         CHECK(key);
+///     } else if (proto == ETH_P_IPV6) {
+///         LOAD(EGRESS ? 8 : 24, key, 16);                 // ipv6hdr.saddr : ipv6hdr.daddr
+///         CHECK(key);
+///         if (EGRESS) ...                                 // emit_ndp_check
+///     } else if (EGRESS && proto == ETH_P_ARP) {
+///         ...                                             // emit_arp_check
+///     }
+///     return TC_ACT_UNSPEC;
+/// }
+/// ```
 pub(crate) fn address_gate(direction: Direction, framing: Framing, map: i32) -> Vec<Instruction> {
     let mut asm = Assembler::default();
-    let ends = Ends { next: asm.label(), drop: asm.label() };
+    let exits = Ends { next: asm.label(), drop: asm.label() };
     let (ipv4, ipv6, arp) = (asm.label(), asm.label(), asm.label());
 
     asm.copy(R6, R1);
-    protocol(&mut asm, framing, ends);
+    protocol(&mut asm, framing, exits);
     asm.jump_if(R7, Condition::Equal, IPV4, ipv4);
     asm.jump_if(R7, Condition::Equal, IPV6, ipv6);
     if direction == Direction::Out {
         asm.jump_if(R7, Condition::Equal, ARP, arp);
     }
-    asm.jump(ends.next);
+    asm.jump(exits.next);
 
     asm.place(ipv4);
     mapped_prefix(&mut asm);
-    let address = if direction == Direction::Out { 12 } else { 16 };
-    load(&mut asm, address, KEY_IPV4, 4, ends.next);
-    check(&mut asm, map, ends);
-    asm.jump(ends.next);
+    let address_offset = if direction == Direction::Out { 12 } else { 16 };
+    load(&mut asm, address_offset, KEY_IPV4, 4, exits.next);
+    check(&mut asm, map, exits);
+    asm.jump(exits.next);
 
     asm.place(ipv6);
-    let address = if direction == Direction::Out { 8 } else { 24 };
-    load(&mut asm, address, KEY, 16, ends.next);
-    check(&mut asm, map, ends);
+    let address_offset = if direction == Direction::Out { 8 } else { 24 };
+    load(&mut asm, address_offset, KEY, 16, exits.next);
+    check(&mut asm, map, exits);
     if direction == Direction::Out {
-        neighbour_discovery(&mut asm, map, ends);
-        asm.jump(ends.next);
+        neighbour_discovery(&mut asm, map, exits);
+        asm.jump(exits.next);
         asm.place(arp);
-        address_resolution(&mut asm, map, ends);
+        address_resolution(&mut asm, map, exits);
     } else {
         asm.place(arp);
     }
 
-    asm.place(ends.next);
+    asm.place(exits.next);
     asm.set(R0, NEXT);
     asm.push(Instruction::Exit);
-    asm.place(ends.drop);
+    asm.place(exits.drop);
     asm.set(R0, DROP);
     asm.push(Instruction::Exit);
     asm.finish()
 }
 
-/// The program of a cgroup. Its map has one value, the deadline.
+/// Generates the cgroup program. `map` is the file descriptor of an array whose only value is the deadline.
+///
+/// ```text
+/// int cgroup_gate(struct __sk_buff *skb) {
+///     u32 key = 0;
+///     u64 *deadline = bpf_map_lookup_elem(&map, &key);
+///     if (!deadline || bpf_ktime_get_boot_ns() >= *deadline)
+///         return 0;                                       // drop
+///     return 1;                                           // pass
+/// }
+/// ```
 pub(crate) fn cgroup_gate(map: i32) -> Vec<Instruction> {
     let mut asm = Assembler::default();
     let (drop, end) = (asm.label(), asm.label());
@@ -138,50 +170,66 @@ pub(crate) fn cgroup_gate(map: i32) -> Vec<Instruction> {
     asm.finish()
 }
 
-/// Where a packet of no gated address goes, and where one goes whose deadline has passed.
+/// The two exits of the address program: `next` returns `TC_ACT_UNSPEC`, and `drop` returns `TC_ACT_SHOT`.
 #[derive(Clone, Copy)]
 struct Ends {
     next: Label,
     drop: Label,
 }
 
-/// R7 = the packet's protocol, R8 = where its header begins.
-fn protocol(asm: &mut Assembler, framing: Framing, ends: Ends) {
+/// Sets R7 (`proto`) to the EtherType, and R8 (`l3`) to the offset of the network header.
+///
+/// ```text
+/// if (RAW_IP) {
+///     proto = ntohs(skb->protocol);
+///     l3 = 0;
+/// } else {
+///     l3 = 12;                                            // ethhdr.h_proto
+///     for (int tags = 0; ; tags++, l3 += 4) {             // unrolled
+///         LOAD(0, &proto, 2);
+///         proto = ntohs(proto);
+///         if (tags == 2 || (proto != ETH_P_8021Q && proto != ETH_P_8021AD))
+///             break;
+///     }
+///     l3 += 2;
+/// }
+/// ```
+fn protocol(asm: &mut Assembler, framing: Framing, exits: Ends) {
     match framing {
         Framing::Bare => {
             asm.push(Instruction::Load { width: Width::Four, to: R7, base: R6, offset: PROTOCOL });
             asm.push(Instruction::FromNetwork16 { to: R7 });
             asm.set(R8, 0);
         }
-        // As written in the packet: what its description says, whoever sends by hand may choose.
+        // Read the EtherType from the frame: the sender on a raw socket can choose any `skb->protocol`.
         Framing::Ethernet => {
-            let typed = asm.label();
+            let done = asm.label();
             asm.set(R8, 12);
             for _ in 0..2 {
                 let tag = asm.label();
-                ethernet_type(asm, ends.next);
+                ethernet_type(asm, exits.next);
                 asm.jump_if(R7, Condition::Equal, TAG, tag);
-                asm.jump_if(R7, Condition::NotEqual, SERVICE_TAG, typed);
+                asm.jump_if(R7, Condition::NotEqual, SERVICE_TAG, done);
                 asm.place(tag);
                 asm.push(Instruction::Add { to: R8, value: 4 });
             }
-            ethernet_type(asm, ends.next);
-            asm.place(typed);
+            ethernet_type(asm, exits.next);
+            asm.place(done);
             asm.push(Instruction::Add { to: R8, value: 2 });
         }
     }
 }
 
-/// R7 = the two bytes at R8.
-fn ethernet_type(asm: &mut Assembler, beyond: Label) {
-    load(asm, 0, SCRATCH, 2, beyond);
+/// Loads the big-endian EtherType at packet offset R8 into R7.
+fn ethernet_type(asm: &mut Assembler, truncated: Label) {
+    load(asm, 0, SCRATCH, 2, truncated);
     asm.push(Instruction::Load { width: Width::Two, to: R7, base: STACK, offset: SCRATCH });
     asm.push(Instruction::FromNetwork16 { to: R7 });
 }
 
-/// Puts bytes of the packet, from R8 + offset on, onto the stack. A packet that ends before is no packet
-/// of the sort.
-fn load(asm: &mut Assembler, offset: i32, to: i16, length: i32, beyond: Label) {
+/// `LOAD`: copies `length` bytes from packet offset R8 + `offset` to stack offset `to`. Jumps to `truncated` if the
+/// packet is too short to contain them.
+fn load(asm: &mut Assembler, offset: i32, to: i16, length: i32, truncated: Label) {
     asm.copy(R1, R6);
     asm.copy(R2, R8);
     if offset != 0 {
@@ -190,21 +238,22 @@ fn load(asm: &mut Assembler, offset: i32, to: i16, length: i32, beyond: Label) {
     stack_address(asm, R3, to);
     asm.set(R4, length);
     asm.call(Helper::LoadBytes);
-    asm.jump_if(R0, Condition::NotEqual, 0, beyond);
+    asm.jump_if(R0, Condition::NotEqual, 0, truncated);
 }
 
-/// Looks up the address at [`KEY`]; goes on if it is not gated, or its deadline is still to come.
-fn check(asm: &mut Assembler, map: i32, ends: Ends) {
+/// `CHECK`: drops the packet if the address at [`STACK_KEY`] has an expired deadline. Falls through if the address is
+/// not gated or its deadline is in the future.
+fn check(asm: &mut Assembler, map: i32, exits: Ends) {
     let passes = asm.label();
     look_up(asm, map);
     asm.jump_if(R0, Condition::Equal, 0, passes);
     asm.push(Instruction::Load { width: Width::Eight, to: R9, base: R0, offset: 0 });
     asm.call(Helper::BootTime);
-    asm.jump_if_register(R0, Condition::AtLeast, R9, ends.drop);
+    asm.jump_if_register(R0, Condition::AtLeast, R9, exits.drop);
     asm.place(passes);
 }
 
-/// R0 = where the value of the key at [`KEY`] is, or zero.
+/// Sets R0 to a pointer to the map value for the key at [`STACK_KEY`], or to null.
 fn look_up(asm: &mut Assembler, map: i32) {
     asm.push(Instruction::Map { to: R1, descriptor: map });
     stack_address(asm, R2, KEY);
@@ -216,41 +265,60 @@ fn stack_address(asm: &mut Assembler, to: Register, offset: i16) {
     asm.push(Instruction::Add { to, value: i32::from(offset) });
 }
 
+/// Writes the IPv4-mapped prefix `::ffff:0:0/96` to the first 12 bytes of the key.
 fn mapped_prefix(asm: &mut Assembler) {
     asm.push(Instruction::Store { width: Width::Eight, base: STACK, offset: KEY, value: 0 });
     asm.push(Instruction::Store { width: Width::Four, base: STACK, offset: KEY + 8, value: MAPPED });
 }
 
-/// Advertisements are also of whom they speak of, and solicitations in nobody's name of whom they ask for.
-/// Here, [`KEY`] is the sender still.
-fn neighbour_discovery(asm: &mut Assembler, map: i32, ends: Ends) {
+/// Checks the target address of Neighbor Advertisements and of duplicate address detection. On entry, [`STACK_KEY`]
+/// still holds the source address.
+///
+/// ```text
+/// LOAD(6, &nexthdr, 1);                                   // ipv6hdr.nexthdr
+/// if (nexthdr != IPPROTO_ICMPV6)
+///     return TC_ACT_UNSPEC;
+/// LOAD(40, &type, 1);                                     // icmp6hdr.icmp6_type
+/// if (type == NDISC_NEIGHBOUR_ADVERTISEMENT || (type == NDISC_NEIGHBOUR_SOLICITATION && ipv6_addr_any(key))) {
+///     LOAD(48, key, 16);                                  // nd_msg.target
+///     CHECK(key);
+/// }
+/// ```
+fn neighbour_discovery(asm: &mut Assembler, map: i32, exits: Ends) {
     let target = asm.label();
-    load(asm, 6, SCRATCH, 1, ends.next);
+    load(asm, 6, SCRATCH, 1, exits.next);
     asm.push(Instruction::Load { width: Width::One, to: R7, base: STACK, offset: SCRATCH });
-    asm.jump_if(R7, Condition::NotEqual, ICMPV6, ends.next);
-    load(asm, 40, SCRATCH, 1, ends.next);
+    asm.jump_if(R7, Condition::NotEqual, ICMPV6, exits.next);
+    load(asm, 40, SCRATCH, 1, exits.next);
     asm.push(Instruction::Load { width: Width::One, to: R7, base: STACK, offset: SCRATCH });
     asm.jump_if(R7, Condition::Equal, ADVERTISEMENT, target);
-    asm.jump_if(R7, Condition::NotEqual, SOLICITATION, ends.next);
+    asm.jump_if(R7, Condition::NotEqual, SOLICITATION, exits.next);
     for half in [KEY, KEY + 8] {
         asm.push(Instruction::Load { width: Width::Eight, to: R7, base: STACK, offset: half });
-        asm.jump_if(R7, Condition::NotEqual, 0, ends.next);
+        asm.jump_if(R7, Condition::NotEqual, 0, exits.next);
     }
     asm.place(target);
-    load(asm, 48, KEY, 16, ends.next);
-    check(asm, map, ends);
+    load(asm, 48, KEY, 16, exits.next);
+    check(asm, map, exits);
 }
 
-/// ARP is of its sender; without one, of whom it asks for.
-fn address_resolution(asm: &mut Assembler, map: i32, ends: Ends) {
-    let named = asm.label();
+/// Checks the sender IP of an ARP packet, or the target IP if the packet is a probe.
+///
+/// ```text
+/// LOAD(14, key + 12, 4);                                  // sender IP
+/// if (*(u32 *)(key + 12) == 0)
+///     LOAD(24, key + 12, 4);                              // target IP
+/// CHECK(key);
+/// ```
+fn address_resolution(asm: &mut Assembler, map: i32, exits: Ends) {
+    let has_sender = asm.label();
     mapped_prefix(asm);
-    load(asm, 14, KEY_IPV4, 4, ends.next);
+    load(asm, 14, KEY_IPV4, 4, exits.next);
     asm.push(Instruction::Load { width: Width::Four, to: R7, base: STACK, offset: KEY_IPV4 });
-    asm.jump_if(R7, Condition::NotEqual, 0, named);
-    load(asm, 24, KEY_IPV4, 4, ends.next);
-    asm.place(named);
-    check(asm, map, ends);
+    asm.jump_if(R7, Condition::NotEqual, 0, has_sender);
+    load(asm, 24, KEY_IPV4, 4, exits.next);
+    asm.place(has_sender);
+    check(asm, map, exits);
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A keeper on a thread of the test, with a socket that is anything.
+//! Runs the keeper on a thread of the test, holding one end of a socket pair instead of a netlink socket.
 
 use super::*;
 use std::os::unix::fs::MetadataExt as _;
@@ -10,25 +10,25 @@ const LONG: Duration = Duration::from_secs(600);
 struct Site {
     folder: PathBuf,
     keeper: JoinHandle<io::Result<()>>,
-    /// The socket is kept as long as this one is connected.
+    /// The peer of the held socket. It stays connected while any duplicate of the held socket is open.
     other_end: UnixStream,
 }
 
 impl Site {
-    fn new(test: &str, without_daemon: Duration) -> Self {
-        let folder = std::env::temp_dir().join(format!("keeper-{test}-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+    fn new(test: &str, idle_timeout: Duration) -> Self {
+        let dir = std::env::temp_dir().join(format!("keeper-{test}-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
         let (held, other_end) = UnixStream::pair().unwrap();
-        let listener = listen(&folder.join("gate")).unwrap();
-        let keeper = std::thread::spawn(move || serve(&listener, held.as_fd(), without_daemon));
-        Self { folder, keeper, other_end }
+        let listener = listen(&dir.join("gate")).unwrap();
+        let keeper = std::thread::spawn(move || serve(&listener, held.as_fd(), idle_timeout));
+        Self { folder: dir, keeper, other_end }
     }
 
     fn path(&self) -> PathBuf {
         self.folder.join("gate")
     }
 
-    /// It ends, and nobody holds the socket any more.
+    /// Asserts that the keeper exits and that every duplicate of the socket is closed.
     fn has_ended(self) {
         self.keeper.join().unwrap().unwrap();
         assert_eq!((&self.other_end).read(&mut [0]).unwrap(), 0);
@@ -38,49 +38,49 @@ impl Site {
 
 #[test]
 fn the_socket_outlives_the_daemons_and_each_gets_a_copy_of_it() {
-    let site = Site::new("copies", LONG);
+    let fixture = Site::new("copies", LONG);
     for round in 0..3 {
-        let (keeper, held) = Keeper::find(&site.path()).expect("it answers");
+        let (keeper, held) = Keeper::find(&fixture.path()).expect("the keeper responds");
         assert!(!keeper.has_ended());
         UnixStream::from(held).write_all(&[round]).unwrap();
-        let mut heard = [9];
-        (&site.other_end).read_exact(&mut heard).unwrap();
-        assert_eq!(heard, [round], "it is the same socket");
+        let mut received = [9];
+        (&fixture.other_end).read_exact(&mut received).unwrap();
+        assert_eq!(received, [round], "the duplicate refers to the same socket");
     }
-    let (keeper, _) = Keeper::find(&site.path()).expect("it answers");
-    let mut notice = keeper.end_notice().unwrap();
-    notice.set_read_timeout(Some(LONG)).unwrap();
+    let (keeper, _) = Keeper::find(&fixture.path()).expect("the keeper responds");
+    let mut notifier = keeper.end_notice().unwrap();
+    notifier.set_read_timeout(Some(LONG)).unwrap();
     keeper.dismiss();
-    assert_eq!(notice.read(&mut [0]).unwrap(), 0, "its end is noticed");
-    site.has_ended();
+    assert_eq!(notifier.read(&mut [0]).unwrap(), 0, "the exit is detected");
+    fixture.has_ended();
 }
 
 #[test]
 fn a_keeper_without_a_daemon_ends_by_itself() {
-    let site = Site::new("alone", Duration::from_millis(10));
-    site.has_ended();
+    let fixture = Site::new("alone", Duration::from_millis(10));
+    fixture.has_ended();
 }
 
 #[test]
 fn where_no_keeper_is_none_is_found_and_what_is_left_of_one_is_replaced() {
-    let folder = std::env::temp_dir().join(format!("keeper-none-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
-    let path = folder.join("gate");
+    let dir = std::env::temp_dir().join(format!("keeper-none-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).unwrap();
+    let path = dir.join("gate");
     assert!(Keeper::find(&path).is_none());
     drop(listen(&path).unwrap());
     assert!(path.exists() && Keeper::find(&path).is_none());
     let listener = listen(&path).unwrap();
     assert_eq!(path.metadata().unwrap().mode() & 0o777, 0o600);
     drop(listener);
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
 fn a_program_that_is_no_keeper_is_told() {
-    let folder = std::env::temp_dir().join(format!("keeper-wrong-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
+    let dir = std::env::temp_dir().join(format!("keeper-wrong-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).unwrap();
     let (held, _other_end) = UnixStream::pair().unwrap();
-    let error = Keeper::start(Command::new("true"), &folder.join("gate"), held.into()).unwrap_err();
-    assert!(error.to_string().contains("ended at once"), "{error}");
-    std::fs::remove_dir_all(folder).unwrap();
+    let error = Keeper::start(Command::new("true"), &dir.join("gate"), held.into()).unwrap_err();
+    assert!(error.to_string().contains("exited during startup"), "{error}");
+    std::fs::remove_dir_all(dir).unwrap();
 }

@@ -1,19 +1,19 @@
-//! nftables over netlink: messages, and the expressions that rules are made of.
+//! The netlink encoding of nftables: messages, and the expressions that rules consist of.
 //!
-//! Numbers are in the network's byte order. `linux/netfilter/nf_tables.h` has the names.
+//! Integers are in network byte order. The attribute numbers are defined in `linux/netfilter/nf_tables.h`.
 
 use crate::netlink::{List, Message, Reply, attributes, text};
 use std::net::IpAddr;
 
-/// nftables is the tenth part of netfilter.
+/// The nfnetlink subsystem ID of nftables.
 const NFTABLES: u16 = 10;
-/// The family of chains at interfaces.
+/// The family of chains that are attached to interfaces.
 const NETDEV: u8 = 5;
 
 const BATCH_BEGIN: u16 = 16;
 const BATCH_END: u16 = 17;
 
-/// What a message is about.
+/// `enum nf_tables_msg_types` (`NFT_MSG_*`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     NewTable = 0,
@@ -29,12 +29,12 @@ pub(super) enum Verb {
     DeleteElement = 14,
 }
 
-/// A message of nftables.
+/// Creates an nftables message for the `netdev` family.
 pub(super) fn message(verb: Verb, flags: u16) -> Message {
     Message::new(NFTABLES << 8 | verb as u16, flags, &[NETDEV, 0, 0, 0])
 }
 
-/// What begins and ends a transaction.
+/// The messages that begin and end a transaction.
 pub(super) fn ends() -> (Message, Message) {
     let [high, low] = NFTABLES.to_be_bytes();
     let end = |kind| Message::new(kind, 0, &[0, 0, high, low]);
@@ -46,51 +46,52 @@ pub(super) fn ends() -> (Message, Message) {
 pub(super) struct Chain {
     pub(super) table: String,
     pub(super) name: String,
-    /// The interface whose packets go through it.
+    /// The interface that a base chain is attached to.
     pub(super) interface: Option<String>,
 }
 
-/// Of a message about a chain: what it is.
-pub(super) fn chain(said: &Reply) -> Option<Chain> {
-    let value = |wanted| said.attributes(4).find_map(|(kind, value)| (kind == wanted).then_some(value));
-    (said.kind == NFTABLES << 8 | Verb::NewChain as u16).then_some(())?;
+/// Parses an `NFT_MSG_NEWCHAIN` message. Attributes: 1 is the table, 3 the name, and 4 the hook (with the device in 3).
+pub(super) fn chain(reply: &Reply) -> Option<Chain> {
+    let value = |wanted| reply.attributes(4).find_map(|(kind, value)| (kind == wanted).then_some(value));
+    (reply.kind == NFTABLES << 8 | Verb::NewChain as u16).then_some(())?;
     let hook = value(4).unwrap_or_default();
     let interface = attributes(hook).find_map(|(kind, value)| (kind == 3).then(|| text(value)));
     Some(Chain { table: text(value(1)?), name: text(value(3)?), interface })
 }
 
-/// Of a message about elements: the addresses, and how many milliseconds each has left (zero: no end).
-pub(super) fn elements(said: &Reply) -> Vec<(IpAddr, u64)> {
-    if said.kind != NFTABLES << 8 | Verb::NewElement as u16 {
+/// Parses an `NFT_MSG_NEWSETELEM` message into addresses and their remaining milliseconds (zero: no timeout).
+pub(super) fn elements(reply: &Reply) -> Vec<(IpAddr, u64)> {
+    if reply.kind != NFTABLES << 8 | Verb::NewElement as u16 {
         return Vec::new();
     }
-    let lists = said.attributes(4).filter(|(kind, _)| *kind == 3);
+    let lists = reply.attributes(4).filter(|(kind, _)| *kind == 3);
     lists.flat_map(|(_, list)| attributes(list)).filter_map(|(_, element)| one(element)).collect()
 }
 
+/// Parses one element: attribute 1 is `NFTA_SET_ELEM_KEY`, and 5 is `NFTA_SET_ELEM_EXPIRATION`.
 fn one(element: &[u8]) -> Option<(IpAddr, u64)> {
-    let (mut address, mut left_ms) = (None, 0);
+    let (mut address, mut remaining_ms) = (None, 0);
     for (kind, value) in attributes(element) {
         match kind {
             1 => {
                 let key = attributes(value).find_map(|(kind, value)| (kind == 1).then_some(value))?;
-                let four = <[u8; 4]>::try_from(key).map(IpAddr::from);
-                address = four.or_else(|_| <[u8; 16]>::try_from(key).map(IpAddr::from)).ok();
+                let ipv4 = <[u8; 4]>::try_from(key).map(IpAddr::from);
+                address = ipv4.or_else(|_| <[u8; 16]>::try_from(key).map(IpAddr::from)).ok();
             }
-            5 => left_ms = u64::from_be_bytes(value.try_into().ok()?),
+            5 => remaining_ms = u64::from_be_bytes(value.try_into().ok()?),
             _ => {}
         }
     }
-    Some((address?, left_ms))
+    Some((address?, remaining_ms))
 }
 
 /// The expressions of one rule.
 #[derive(Debug, Default)]
 pub(super) struct Rule(List);
 
-/// Where a part of a packet is counted from.
+/// Payload offsets are relative to the network header.
 const NETWORK_HEADER: u32 = 1;
-/// The first register of 16 bytes; the one of verdicts.
+/// The first 16-byte data register, and the verdict register.
 const FIRST: u32 = 1;
 const VERDICT: u32 = 0;
 
@@ -99,36 +100,36 @@ impl Rule {
         Self(self.0.with_list(1, &List::default().with_text(1, name).with_list(2, data)))
     }
 
-    /// The packet's protocol is this.
+    /// Matches the packet's EtherType (`meta protocol`).
     pub(super) fn protocol(self, ethernet_type: u16) -> Self {
         self.and("meta", &List::default().with_number(1, FIRST).with_number(2, 1))
             .equal(&ethernet_type.to_be_bytes())
     }
 
-    /// Loads a part of the network header.
+    /// Loads `length` bytes at `offset` in the network header into the register.
     pub(super) fn load(self, offset: u32, length: u32) -> Self {
         let part = List::default().with_number(1, FIRST).with_number(2, NETWORK_HEADER);
         self.and("payload", &part.with_number(3, offset).with_number(4, length))
     }
 
-    /// What was loaded is this.
+    /// Matches if the register equals `value`.
     pub(super) fn equal(self, value: &[u8]) -> Self {
         let data = List::default().with(1, value);
         self.and("cmp", &List::default().with_number(1, FIRST).with_number(2, 0).with_list(3, &data))
     }
 
-    /// What was loaded is found in this set, or is not, as wanted.
+    /// Matches if the register's value is in `set` or, if `wanted` is false, if it is not.
     pub(super) fn found(self, set: &str, wanted: bool) -> Self {
         let lookup = List::default().with_text(1, set).with_number(2, FIRST);
         self.and("lookup", &lookup.with_number(5, u32::from(!wanted)))
     }
 
-    /// Drops the packet.
+    /// Ends the rule with the verdict `NF_DROP` (0).
     pub(super) fn drop(self) -> List {
         self.verdict(&List::default().with_number(1, 0))
     }
 
-    /// Goes on in that chain, and then comes back.
+    /// Ends the rule with the verdict `NFT_JUMP` (-3): evaluates `chain`, then returns.
     pub(super) fn jump(self, chain: &str) -> List {
         self.verdict(&List::default().with_number(1, (-3_i32).cast_unsigned()).with_text(2, chain))
     }

@@ -1,7 +1,7 @@
-//! The device of a watchdog, as the kernel has it (Documentation/watchdog/watchdog-api.rst).
+//! The kernel's watchdog device interface (Documentation/watchdog/watchdog-api.rst).
 #![allow(
     unsafe_code,
-    reason = "ioctl(2) reads and writes what its number says, which the compiler cannot check"
+    reason = "ioctl(2) accesses memory as its request number specifies, which the compiler cannot check"
 )]
 
 use super::WatchdogError;
@@ -23,22 +23,22 @@ struct Info {
     identity: [u8; 32],
 }
 
-/// `WDIOC_GETSUPPORT`, `WDIOC_SETTIMEOUT`, `WDIOC_GETTIMEOUT`: as in linux/watchdog.h.
+/// Request numbers from linux/watchdog.h.
 const SUPPORT: Opcode = opcode::read::<Info>(b'W', 0);
 const SET_TIMEOUT: Opcode = opcode::read_write::<c_int>(b'W', 6);
 const GET_TIMEOUT: Opcode = opcode::read::<c_int>(b'W', 7);
 
-/// `WDIOF_MAGICCLOSE`.
+/// The driver supports magic close.
 const MAGIC_CLOSE: u32 = 0x0100;
 
-/// Any other byte than the magic one.
+/// Writing any byte other than the magic character `V` feeds the watchdog.
 const FOOD: &[u8] = b"\0";
 const MAGIC: &[u8] = b"V";
 
-/// The number of `/dev/watchdog`, which is the first watchdog by another name.
+/// Major and minor number of `/dev/watchdog`, the legacy alias of `/dev/watchdog0`.
 const FIRST: (u32, u32) = (10, 130);
 
-/// An armed watchdog. Dropping it disarms nothing.
+/// An armed watchdog device. Dropping it does not disarm it.
 #[derive(Debug)]
 pub(super) struct Device {
     file: File,
@@ -56,10 +56,10 @@ impl Device {
             io::ErrorKind::ResourceBusy => WatchdogError::Busy { path: path.to_owned() },
             _ => system(format!("open the watchdog {}", path.display()), source),
         })?;
-        // SAFETY: this number has the kernel write one `Info`, which may hold any bytes.
+        // SAFETY: `WDIOC_GETSUPPORT` writes one `struct watchdog_info`, for which every bit pattern is valid.
         let info: Info = unsafe { ioctl(&file, Getter::<SUPPORT, Info>::new()) }.map_err(|source| {
-            // Nothing is written to what is no watchdog.
-            system(format!("ask {} what it is (is it a watchdog?)", path.display()), source.into())
+            // Do not disarm here: nothing must be written to a device that is not a watchdog.
+            system(format!("identify {} (is it a watchdog?)", path.display()), source.into())
         })?;
         let name = info.identity.split(|byte| *byte == 0).next().unwrap_or_default();
         let identity = String::from_utf8_lossy(name).into_owned();
@@ -67,7 +67,7 @@ impl Device {
         match device.set_up(info.options, timeout) {
             Ok(()) => Ok(device),
             Err(error) => {
-                // To be opened is to be armed. Why it is refused is the error to report.
+                // Opening the device has armed it. Report the original error, not a failure to disarm.
                 let _ = device.disarm();
                 Err(error)
             }
@@ -80,15 +80,15 @@ impl Device {
             return Err(WatchdogError::NoMagicClose { path, identity });
         }
         let mut seconds = c_int::try_from(timeout.as_secs()).unwrap_or(c_int::MAX);
-        // Some drivers take none and have the right one all the same, others take another than they were told: what
-        // it has afterwards is asked for below.
-        // SAFETY: this number has the kernel read and write one integer.
+        // Some drivers reject the request but already have the right timeout, and others choose a different value.
+        // The result is therefore ignored, and the effective timeout is read back below.
+        // SAFETY: `WDIOC_SETTIMEOUT` reads and writes one `int`.
         let _ = unsafe { ioctl(&self.file, Updater::<SET_TIMEOUT, c_int>::new(&mut seconds)) };
-        // SAFETY: this number has the kernel write one integer.
-        let has = unsafe { ioctl(&self.file, Getter::<GET_TIMEOUT, c_int>::new()) };
-        let instead = has.ok().and_then(|has| u64::try_from(has).ok()).map(Duration::from_secs);
+        // SAFETY: `WDIOC_GETTIMEOUT` writes one `int`.
+        let actual = unsafe { ioctl(&self.file, Getter::<GET_TIMEOUT, c_int>::new()) };
+        let instead = actual.ok().and_then(|actual| u64::try_from(actual).ok()).map(Duration::from_secs);
         match instead {
-            Some(has) if has == timeout => Ok(()),
+            Some(actual) if actual == timeout => Ok(()),
             _ => Err(WatchdogError::Timeout { path, identity, wanted: timeout, instead }),
         }
     }
@@ -97,7 +97,7 @@ impl Device {
         &self.identity
     }
 
-    /// For another process, so that the device stays open when this one ends.
+    /// Duplicates the descriptor for the holder process, which keeps the device open after this process exits.
     pub(super) fn copy(&self) -> io::Result<File> {
         self.file.try_clone()
     }
@@ -119,7 +119,7 @@ fn system(what: String, source: io::Error) -> WatchdogError {
     WatchdogError::System { what, source }
 }
 
-/// Whether the kernel says of this device that it cannot be disarmed; it is not opened then.
+/// Whether sysfs reports that the device cannot be disarmed. Such a device is never opened, because opening arms it.
 fn has_no_way_out(path: &Path, sys: &Path) -> bool {
     let Ok(device) = std::fs::metadata(path) else { return false };
     if !device.file_type().is_char_device() {
@@ -130,11 +130,11 @@ fn has_no_way_out(path: &Path, sys: &Path) -> bool {
 }
 
 fn says_no_way_out(number: (u32, u32), sys: &Path) -> bool {
-    let place = match number {
+    let dir = match number {
         FIRST => sys.join("class/watchdog/watchdog0"),
         (major, minor) => sys.join(format!("dev/char/{major}:{minor}")),
     };
-    std::fs::read_to_string(place.join("nowayout")).is_ok_and(|said| said.trim() == "1")
+    std::fs::read_to_string(dir.join("nowayout")).is_ok_and(|value| value.trim() == "1")
 }
 
 #[cfg(test)]
@@ -144,13 +144,13 @@ mod tests {
     #[test]
     fn one_that_cannot_be_disarmed_is_known_before_it_is_opened() {
         let sys = std::env::temp_dir().join(format!("steadfast-watchdog-{}", std::process::id()));
-        for (place, said) in [("class/watchdog/watchdog0", "1\n"), ("dev/char/248:1", "0\n")] {
-            std::fs::create_dir_all(sys.join(place)).unwrap();
-            std::fs::write(sys.join(place).join("nowayout"), said).unwrap();
+        for (dir, value) in [("class/watchdog/watchdog0", "1\n"), ("dev/char/248:1", "0\n")] {
+            std::fs::create_dir_all(sys.join(dir)).unwrap();
+            std::fs::write(sys.join(dir).join("nowayout"), value).unwrap();
         }
-        assert!(says_no_way_out((10, 130), &sys), "the first one, by its other name");
+        assert!(says_no_way_out((10, 130), &sys), "/dev/watchdog is an alias of watchdog0");
         assert!(!says_no_way_out((248, 1), &sys));
-        assert!(!says_no_way_out((248, 2), &sys), "older kernels do not say");
+        assert!(!says_no_way_out((248, 2), &sys), "older kernels have no such attribute");
         std::fs::remove_dir_all(&sys).unwrap();
     }
 

@@ -1,15 +1,15 @@
-//! A process that does nothing but keep the device of an armed watchdog open.
+//! The holder process, whose only task is to keep the device of an armed watchdog open.
 //!
-//! A watchdog whose daemon has ended goes on counting, and restarts the machine unless another daemon is back in
-//! time. But its device is free then, and at a reboot systemd opens it, with a time-out of ten minutes and a feeding
-//! whenever it likes (`RebootWatchdogSec=`): what the cluster runs could go on for so long. So the device stays open
-//! and in use, until the next daemon ends this process, or the machine restarts.
+//! After the daemon exits, the watchdog keeps counting, and resets the machine unless a new daemon starts in time. If
+//! the device were free, systemd would open it during a reboot, set a timeout of ten minutes and feed it
+//! (`RebootWatchdogSec=`), so cluster resources could keep running for that long. The holder keeps the device busy
+//! until the next daemon kills the holder or the machine resets.
 //!
-//! systemd kills all processes at the end of a shutdown, except those whose name begins with `@`: these belong to the
-//! file systems that are still needed (<https://systemd.io/ROOT_STORAGE_DAEMONS>).
+//! At the end of a shutdown, systemd kills all processes except those whose name starts with `@`, a convention for
+//! daemons that back the root file system (<https://systemd.io/ROOT_STORAGE_DAEMONS>).
 //!
-//! The process is this program again. A program whose `main` does not call [`hold_if_asked`] has no such process, and
-//! neither have tests.
+//! The holder is another instance of this executable. Programs whose `main` does not call [`run_holder_if_requested`],
+//! including tests, start no holder.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -21,17 +21,16 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// What it is called, by which it knows its task.
+/// The `argv[0]` that makes this executable act as the holder.
 const NAME: &str = "@steadfast-watchdog";
 
-/// Whether this program would know it.
+/// Whether `main` calls [`run_holder_if_requested`], so that this executable can act as the holder.
 static KNOWS_ITS_TASK: AtomicBool = AtomicBool::new(false);
 
-/// How long it may take to end after it was killed.
+/// Time to wait for a killed holder to exit.
 const ENDS: Duration = Duration::from_secs(2);
 
-/// For the first lines of `main`, with the name by which the program was called: if that is the one of this
-/// process, it never returns.
+/// Call this at the start of `main` with `argv[0]`. If this process was started as the holder, it never returns.
 pub fn hold_if_asked(name: &OsStr) {
     if name == NAME {
         loop {
@@ -41,7 +40,7 @@ pub fn hold_if_asked(name: &OsStr) {
     KNOWS_ITS_TASK.store(true, Ordering::Relaxed);
 }
 
-/// The process, as its daemon has it. It outlives this value.
+/// The daemon's handle to the holder process. The process outlives this value.
 #[derive(Debug)]
 pub(super) struct Holder(Option<Child>);
 
@@ -50,7 +49,7 @@ impl Holder {
         if !KNOWS_ITS_TASK.load(Ordering::Relaxed) {
             return Ok(Self(None));
         }
-        // A package may have replaced the file.
+        // A package upgrade may have replaced the executable.
         let program = std::env::current_exe().ok().filter(|path| path.exists());
         let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
         command.arg0(NAME).env_clear().process_group(0).current_dir("/");
@@ -58,35 +57,35 @@ impl Holder {
         command.spawn().map(Some).map(Self)
     }
 
-    /// The watchdog is disarmed, and is to be closed.
+    /// Kills the holder after the watchdog has been disarmed, so that the device is closed.
     pub(super) fn end(self) {
         if let Some(mut child) = self.0 {
-            // One that has ended already is as good.
+            // Errors mean that the process has already exited, which is the desired result.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-/// Ends the process that a former daemon left at this device; whether there was one.
+/// Kills the holder that a previous daemon left on this device. Returns whether there was one.
 pub(super) fn end(device: &Path) -> bool {
     let Ok(device) = fs::metadata(device) else { return false };
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let found = processes.map(|process| process.path()).find(|process| {
         let name = fs::read(process.join("cmdline")).unwrap_or_default();
-        let holds_it = || {
+        let holds_device = || {
             let input = fs::metadata(process.join("fd/0"));
             input.is_ok_and(|input| (input.dev(), input.ino()) == (device.dev(), device.ino()))
         };
-        name.split(|byte| *byte == 0).next() == Some(NAME.as_bytes()) && holds_it()
+        name.split(|byte| *byte == 0).next() == Some(NAME.as_bytes()) && holds_device()
     });
     let Some(process) = found else { return false };
     let number = process.file_name().and_then(|name| name.to_str()?.parse().ok());
     let Some(pid) = number.and_then(rustix::process::Pid::from_raw) else { return false };
-    let until = Instant::now() + ENDS;
+    let deadline = Instant::now() + ENDS;
     let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-    // Its files are closed before nothing of it can be read any more.
-    while fs::read_link(process.join("fd/0")).is_ok() && Instant::now() < until {
+    // The process's files are closed by the time that its `fd/0` link can no longer be read.
+    while fs::read_link(process.join("fd/0")).is_ok() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(2));
     }
     true

@@ -1,4 +1,4 @@
-//! Finds a watchdog of this machine that can be used, for administrators who name none.
+//! Selects a usable watchdog automatically when the administrator has not configured a device.
 
 use super::device::Device;
 use super::{TCO_DRIVER, Watchdog, WatchdogError, holder};
@@ -9,26 +9,26 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-/// The name that the kernel's own watchdog gives itself.
+/// The identity of the kernel's `softdog` driver.
 const SOFTDOG: &str = "Software Watchdog";
 
-/// The path in messages while none was found.
+/// The path shown in the error if no watchdog is found.
 const FIRST: &str = "/dev/watchdog0";
 
 impl Watchdog {
-    /// Arms the first watchdog that can be used, as [`Watchdog::arm`] does, and says which. Where there is none, the
-    /// kernel's own is loaded. An emulated TCO watchdog is skipped (see [`Watchdog::is_emulated_tco`]).
+    /// Arms the first usable watchdog, as [`Watchdog::arm`] does, and returns it with its path. If there is none, loads
+    /// `softdog`. An emulated TCO watchdog is skipped (see [`Watchdog::is_emulated_tco`]).
     ///
     /// # Errors
-    /// [`WatchdogError`] of the last one that was tried.
+    /// The [`WatchdogError`] of the last device that was tried.
     pub fn arm_any(
         timeout: Duration,
-        every: Duration,
-        until_boot_ns: &Arc<AtomicU64>,
+        feed_interval: Duration,
+        deadline_boot_ns: &Arc<AtomicU64>,
     ) -> Result<(PathBuf, Self), WatchdogError> {
         let sys = Path::new("/sys");
         let skipped = if crate::is_guest() { tco_devices(sys) } else { Vec::new() };
-        let mut refused = match skipped.first() {
+        let mut last_error = match skipped.first() {
             Some(path) => WatchdogError::EmulatedTco { path: path.clone() },
             None => WatchdogError::Missing { path: FIRST.into() },
         };
@@ -41,17 +41,17 @@ impl Watchdog {
                 if tried.contains(&path) {
                     continue;
                 }
-                match Self::arm(&path, timeout, every, until_boot_ns.clone()) {
+                match Self::arm(&path, timeout, feed_interval, deadline_boot_ns.clone()) {
                     Ok(armed) => {
                         skipped.iter().for_each(|skipped| disarm_if_left_armed(skipped, timeout));
                         return Ok((path, armed));
                     }
-                    Err(error) => refused = error,
+                    Err(error) => last_error = error,
                 }
                 tried.push(path);
             }
         }
-        Err(refused)
+        Err(last_error)
     }
 }
 
@@ -77,8 +77,8 @@ fn tco_devices(sys: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The watchdogs of this machine, hardware first. With a crash kernel, only the kernel's own: it stands still while the
-/// crash kernel writes its dump, and hardware would end that.
+/// The watchdog devices of this machine, hardware first. If a crash kernel is loaded, only `softdog` qualifies: it does
+/// not run while the crash kernel writes its dump, whereas a hardware watchdog would interrupt the dump.
 fn candidates(sys: &Path, skipped: &[PathBuf]) -> Vec<PathBuf> {
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default().trim().to_owned();
     let has_crash_kernel = read(sys.join("kernel/kexec_crash_loaded")) == "1";
@@ -100,7 +100,7 @@ fn candidates(sys: &Path, skipped: &[PathBuf]) -> Vec<PathBuf> {
 }
 
 fn load_softdog() {
-    // Without the module or the right to load it, there is no such watchdog afterwards.
+    // Errors are ignored: without the module or the privileges to load it, the search finds no softdog.
     let mut modprobe = Command::new("modprobe");
     let _ = modprobe.arg("softdog").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
 }
@@ -114,9 +114,9 @@ mod tests {
         let sys = std::env::temp_dir().join(format!("steadfast-watchdogs-{}", std::process::id()));
         let devices = [("watchdog0", SOFTDOG), ("watchdog1", "iTCO_wdt"), ("watchdog10", "hpwdt")];
         for (name, identity) in devices {
-            let folder = sys.join("class/watchdog").join(name);
-            fs::create_dir_all(&folder).unwrap();
-            fs::write(folder.join("identity"), format!("{identity}\n")).unwrap();
+            let dir = sys.join("class/watchdog").join(name);
+            fs::create_dir_all(&dir).unwrap();
+            fs::write(dir.join("identity"), format!("{identity}\n")).unwrap();
         }
         let paths = |names: &[&str]| -> Vec<PathBuf> {
             names.iter().map(|name| Path::new("/dev").join(name)).collect()

@@ -1,4 +1,4 @@
-//! The site of most tests: two hosts, addresses on the first, something that answers there, and the gate.
+//! The fixture of most tests: two hosts, with virtual IPs, echo servers and the gate on the first.
 
 use lab::{Host, Lab, Network};
 use lease_gate::{Choice, Coverage, Gate, boot_now_ns};
@@ -6,29 +6,28 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-/// Generous: the machine may be doing a hundred other things.
+/// Timeout of a wait, with allowance for a heavily loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Long enough to see an address open, short enough to wait for its end.
+/// Long enough to observe an open address, and short enough to wait for its expiry.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
 
-/// How long after a deadline a packet may still be on its way, on a machine that does a hundred other things.
+/// Time after a deadline during which a packet may still be in flight on a heavily loaded machine.
 pub(crate) const EPSILON: Duration = Duration::from_secs(1);
 
 /// Longer than any test.
 pub(crate) const LONG: Duration = Duration::from_secs(600);
 
-/// How long one datagram is waited for. It takes microseconds; one that takes longer only makes a test ask
-/// again.
+/// Receive timeout for one datagram. Delivery takes microseconds; a late datagram only causes a retry.
 const FLIGHT: Duration = Duration::from_millis(50);
 
-/// The clustered addresses.
+/// The virtual IPs.
 pub(crate) const ADDRESSES: [&str; 2] = ["10.99.0.100", "fd99::100"];
 
-/// Every sort of gate.
+/// Every backend.
 pub(crate) const CHOICES: [Choice; 3] = [Choice::Best, Choice::BpfByTrafficControl, Choice::Nftables];
 
-/// Whether this kernel has the newer way to an interface, which is the best one.
+/// Whether this kernel supports tcx (Linux 6.6 and later), which `BackendChoice::Best` prefers.
 pub(crate) fn has_tcx() -> bool {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     let mut numbers = release.split('.').map_while(|number| number.parse::<u32>().ok());
@@ -36,15 +35,15 @@ pub(crate) fn has_tcx() -> bool {
 }
 
 pub(crate) fn address(text: &str) -> IpAddr {
-    text.parse().expect("it is an address")
+    text.parse().expect("a valid IP address")
 }
 
-/// This far from now, on the clock of deadlines.
+/// The deadline that lies `time` in the future, on `CLOCK_BOOTTIME`.
 pub(crate) fn after(time: Duration) -> u64 {
-    boot_now_ns() + u64::try_from(time.as_nanos()).expect("below centuries")
+    boot_now_ns() + u64::try_from(time.as_nanos()).expect("the duration fits in a u64")
 }
 
-/// Two hosts; nothing, and `SKIPPED`, where there can be none, or no gate of that sort.
+/// Creates a lab with two hosts. Skips the test and returns `None` if the lab or the backend is unavailable.
 pub(crate) fn site(test: &str, choice: Choice) -> Option<Lab> {
     let lab = lab::or_skip(test, 2)?;
     let permits = lab.hosts()[0].within(lease_gate::probe).expect("n1 is up");
@@ -59,7 +58,7 @@ pub(crate) fn site(test: &str, choice: Choice) -> Option<Lab> {
     Some(lab)
 }
 
-/// Gives a host a clustered address.
+/// Adds a virtual IP to an interface of a host.
 pub(crate) fn give(host: &Host, address: &str, interface: &str) {
     if address.contains(':') {
         run(host, &format!("ip addr add {address}/64 dev {interface} nodad"));
@@ -68,27 +67,27 @@ pub(crate) fn give(host: &Host, address: &str, interface: &str) {
     }
 }
 
-/// Opens the gate of `n1`, which covers everything.
+/// Opens the gate of `n1`, and asserts that it covers every interface.
 pub(crate) fn open(host: &Host, choice: Choice) -> Gate {
     let opened = host.within(|| Gate::open_or_adopt("n1", choice, None)).expect("n1 is up");
-    let (gate, coverage) = opened.expect("this machine permits it");
+    let (gate, coverage) = opened.expect("the backend is permitted");
     assert_eq!(coverage.uncovered, [], "{choice:?}");
     gate
 }
 
-/// Has the gate cover what is there now.
+/// Attaches the gate to all current interfaces.
 pub(crate) fn cover(host: &Host, gate: &mut Gate) -> Coverage {
-    host.within(|| gate.cover()).expect("the host is up").expect("it can be looked at")
+    host.within(|| gate.cover()).expect("the host is up").expect("the scan succeeds")
 }
 
-/// Runs a command line, which has to succeed; what it printed.
+/// Runs a shell command, asserts that it succeeds, and returns its standard output.
 pub(crate) fn run(host: &Host, line: &str) -> String {
-    let output = host.command("sh").args(["-c", line]).output().expect("it starts");
+    let output = host.command("sh").args(["-c", line]).output().expect("the command starts");
     assert!(output.status.success(), "{line} on {}: {output:?}", host.name());
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Answers every datagram, on a thread of this process with a socket of that host, until it is dropped.
+/// A UDP echo server. It runs on a thread of this process, with a socket of a lab host, until it is dropped.
 pub(crate) struct Echo {
     pub(crate) at: SocketAddr,
     socket: UdpSocket,
@@ -98,42 +97,42 @@ pub(crate) struct Echo {
 
 impl Echo {
     pub(crate) fn on(host: &Host, address: IpAddr) -> Self {
-        Self::with(host.within(|| UdpSocket::bind((address, 0))).expect("it is up").expect("bound"))
+        Self::with(host.within(|| UdpSocket::bind((address, 0))).expect("the host is up").expect("bound"))
     }
 
     pub(crate) fn with(socket: UdpSocket) -> Self {
-        socket.set_read_timeout(Some(FLIGHT)).expect("not zero");
-        let ended = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
-        let (own, end) = (socket.try_clone().expect("copied"), ended.clone());
-        let answer = move || {
+        socket.set_read_timeout(Some(FLIGHT)).expect("the timeout is not zero");
+        let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
+        let (own, should_stop) = (socket.try_clone().expect("duplicated"), stop.clone());
+        let serve = move || {
             let mut buffer = [0; 64];
-            while !end.load(std::sync::atomic::Ordering::Relaxed) {
+            while !should_stop.load(std::sync::atomic::Ordering::Relaxed) {
                 if let Ok((count, from)) = own.recv_from(&mut buffer) {
-                    // One that the gate drops is an error here.
+                    // Sending fails if the gate drops the datagram.
                     let _ = own.send_to(&buffer[..count], from);
                 }
             }
         };
-        let at = socket.local_addr().expect("it is bound");
-        Self { at, socket, thread: Some(std::thread::spawn(answer)), ended }
+        let server = socket.local_addr().expect("the socket is bound");
+        Self { at: server, socket, thread: Some(std::thread::spawn(serve)), ended: stop }
     }
 
-    /// Whether it answers that client.
+    /// Whether the server responds to `client`.
     pub(crate) fn answers(&self, client: &Host) -> bool {
         asks(client, self.at)
     }
 
-    /// Waits until it answers.
+    /// Waits until the server responds.
     #[track_caller]
     pub(crate) fn is_heard(&self, client: &Host, when: &str) {
-        lab::eventually(&format!("an answer from {} {when}", self.at), PATIENCE, || self.answers(client));
+        lab::eventually(&format!("a response from {} {when}", self.at), PATIENCE, || self.answers(client));
     }
 
-    /// Fails if it answers any of some questions.
+    /// Asserts that the server responds to none of several requests.
     #[track_caller]
     pub(crate) fn is_silent(&self, client: &Host, when: &str) {
         for _ in 0..4 {
-            assert!(!self.answers(client), "{} answered {when}", self.at);
+            assert!(!self.answers(client), "{} responded {when}", self.at);
         }
     }
 }
@@ -141,7 +140,7 @@ impl Echo {
 impl Drop for Echo {
     fn drop(&mut self) {
         self.ended.store(true, std::sync::atomic::Ordering::Relaxed);
-        // The socket's own time-out ends the wait.
+        // A receive that is already blocked ends with the socket's timeout.
         let _ = self.socket.set_nonblocking(true);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -149,43 +148,43 @@ impl Drop for Echo {
     }
 }
 
-/// Whether something at that place answers a datagram of that host.
-pub(crate) fn asks(client: &Host, at: SocketAddr) -> bool {
-    let any: IpAddr = if at.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
-    let socket = client.within(|| UdpSocket::bind((any, 0))).expect("it is up").expect("any port");
-    socket.set_read_timeout(Some(FLIGHT)).expect("not zero");
-    if socket.send_to(b"hello", at).is_err() {
-        // Nobody answered an earlier address resolution.
+/// Sends a datagram from `client`, and returns whether the server responds.
+pub(crate) fn asks(client: &Host, server: SocketAddr) -> bool {
+    let any: IpAddr = if server.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
+    let socket = client.within(|| UdpSocket::bind((any, 0))).expect("the host is up").expect("any port");
+    socket.set_read_timeout(Some(FLIGHT)).expect("the timeout is not zero");
+    if socket.send_to(b"hello", server).is_err() {
+        // An earlier address resolution got no reply.
         return false;
     }
     match socket.recv_from(&mut [0; 16]) {
-        Ok((_, from)) => from.ip() == at.ip(),
+        Ok((_, from)) => from.ip() == server.ip(),
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => false,
-        Err(error) => panic!("receive from {at}: {error}"),
+        Err(error) => panic!("receive from {server}: {error}"),
     }
 }
 
-/// Asks both until the deadline and an epsilon have passed; how many answers came of each, and fails if one
-/// came later.
+/// Polls both servers until `EPSILON` after the deadline, then asserts that both are unreachable. Returns the number of
+/// responses from each.
 #[track_caller]
 pub(crate) fn asks_past(client: &Host, echoes: &[Echo; 2], deadline_boot_ns: u64) -> [usize; 2] {
-    let last_allowed = deadline_boot_ns + u64::try_from(EPSILON.as_nanos()).expect("small");
-    let mut answers = [0; 2];
+    let last_allowed = deadline_boot_ns + u64::try_from(EPSILON.as_nanos()).expect("fits in a u64");
+    let mut responses = [0; 2];
     while boot_now_ns() < last_allowed {
-        for (echo, answers) in echoes.iter().zip(&mut answers) {
-            *answers += usize::from(echo.answers(client));
+        for (echo, responses) in echoes.iter().zip(&mut responses) {
+            *responses += usize::from(echo.answers(client));
         }
     }
     echoes.iter().for_each(|echo| echo.is_silent(client, "after its deadline"));
-    answers
+    responses
 }
 
-/// Waits until a moment has passed.
+/// Waits until the deadline has passed.
 pub(crate) fn wait_past(deadline_boot_ns: u64) {
     lab::eventually("a deadline", PATIENCE, || boot_now_ns() > deadline_boot_ns);
 }
 
-/// The address of `n1` that is nobody's but its own.
+/// The host's own IPv4 and IPv6 addresses, which are not gated.
 pub(crate) fn plain(host: &Host) -> [IpAddr; 2] {
     [host.ipv4(Network::First).into(), host.ipv6(Network::First).into()]
 }

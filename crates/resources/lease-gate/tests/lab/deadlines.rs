@@ -1,4 +1,4 @@
-//! Open until the deadline, closed after it, whoever stands still meanwhile.
+//! A gate is open until its deadline and closed afterwards, even if the writer stalls.
 
 use crate::common::*;
 use crate::roles::{Helper, Step};
@@ -6,7 +6,7 @@ use lease_gate::{Choice, GateError};
 
 #[test]
 fn packets_pass_until_the_deadline_and_none_after_it() {
-    // Each on hosts of its own, all at once: most of it is waiting.
+    // The cases run in parallel on separate hosts, because they mostly wait.
     std::thread::scope(|scope| {
         for choice in CHOICES {
             scope.spawn(move || passes_until(choice));
@@ -16,9 +16,9 @@ fn packets_pass_until_the_deadline_and_none_after_it() {
 
 fn passes_until(choice: Choice) {
     let Some(lab) = site("packets_pass_until_the_deadline_and_none_after_it", choice) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let mut gate = open(n1, choice);
-    let free = plain(n1).map(|own| Echo::on(n1, own));
+    let ungated = plain(n1).map(|own| Echo::on(n1, own));
     let gated = ADDRESSES.map(|own| Echo::on(n1, address(own)));
     for echo in &gated {
         echo.is_heard(n2, "before it is gated");
@@ -31,14 +31,14 @@ fn passes_until(choice: Choice) {
             gate.close(echo.at.ip()).expect("closed");
             gate.set(echo.at.ip(), deadline).expect("set");
         }
-        for (echo, answers) in gated.iter().zip(asks_past(n2, &gated, deadline)) {
-            assert!(answers > 0, "{choice:?}: {} was never open ({round} time)", echo.at);
+        for (echo, responses) in gated.iter().zip(asks_past(n2, &gated, deadline)) {
+            assert!(responses > 0, "{choice:?}: {} was never open ({round} time)", echo.at);
         }
-        free.iter().for_each(|free| free.is_heard(n2, "which is not gated"));
+        ungated.iter().for_each(|ungated| ungated.is_heard(n2, "which is not gated"));
     }
     for echo in &gated {
         gate.remove(echo.at.ip()).expect("removed");
-        echo.is_heard(n2, "when it is gated no longer");
+        echo.is_heard(n2, "after its gate was removed");
     }
 }
 
@@ -46,7 +46,7 @@ fn passes_until(choice: Choice) {
 fn an_address_that_is_renewed_stays_open() {
     for choice in CHOICES {
         let Some(lab) = site("an_address_that_is_renewed_stays_open", choice) else { return };
-        let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+        let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
         let mut gate = open(n1, choice);
         let gated = ADDRESSES.map(|own| Echo::on(n1, address(own)));
         let first = after(LEASE);
@@ -68,7 +68,7 @@ fn an_address_that_is_renewed_stays_open() {
 fn a_late_write_opens_nothing() {
     for choice in CHOICES {
         let Some(lab) = site("a_late_write_opens_nothing", choice) else { return };
-        let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+        let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
         let mut gate = open(n1, choice);
         for own in ADDRESSES {
             let echo = Echo::on(n1, address(own));
@@ -84,7 +84,7 @@ fn a_late_write_opens_nothing() {
 fn a_renewal_by_nftables_that_comes_late_is_refused_and_opens_nothing() {
     let name = "a_renewal_by_nftables_that_comes_late_is_refused_and_opens_nothing";
     let Some(lab) = site(name, Choice::Nftables) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let mut gate = open(n1, Choice::Nftables);
     for own in ADDRESSES {
         let echo = Echo::on(n1, address(own));
@@ -92,12 +92,12 @@ fn a_renewal_by_nftables_that_comes_late_is_refused_and_opens_nothing() {
         gate.set(echo.at.ip(), deadline).expect("opened");
         echo.is_heard(n2, "while open");
         wait_past(deadline + 200_000_000);
-        let error = gate.set(echo.at.ip(), after(LONG)).expect_err("it has timed out");
+        let error = gate.set(echo.at.ip(), after(LONG)).expect_err("the element has expired");
         assert!(matches!(error, GateError::Expired { .. }), "{error}");
         echo.is_silent(n2, "after a refused renewal");
         gate.close(echo.at.ip()).expect("closed");
-        gate.set(echo.at.ip(), after(LONG)).expect("opened anew");
-        echo.is_heard(n2, "when it is opened anew");
+        gate.set(echo.at.ip(), after(LONG)).expect("reopened");
+        echo.is_heard(n2, "after it was reopened");
     }
 }
 
@@ -105,7 +105,7 @@ fn a_renewal_by_nftables_that_comes_late_is_refused_and_opens_nothing() {
 fn a_writer_that_stands_still_at_any_step_and_goes_on_after_the_deadline_opens_nothing() {
     let name = "a_writer_that_stands_still_at_any_step_and_goes_on_after_the_deadline_opens_nothing";
     for choice in CHOICES {
-        // Each on hosts of its own, all at once: most of it is waiting.
+        // The cases run in parallel on separate hosts, because they mostly wait.
         std::thread::scope(|scope| {
             for step in Step::ALL {
                 scope.spawn(move || stands_still(name, choice, step));
@@ -116,8 +116,8 @@ fn a_writer_that_stands_still_at_any_step_and_goes_on_after_the_deadline_opens_n
 
 fn stands_still(name: &str, choice: Choice, step: Step) {
     let Some(lab) = site(name, choice) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-    // What the writer does not reach, is closed.
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+    // Close the addresses first, so that those which the writer does not reach are gated too.
     let mut gate = open(n1, choice);
     let echoes = ADDRESSES.map(|own| Echo::on(n1, address(own)));
     for echo in &echoes {
@@ -129,15 +129,15 @@ fn stands_still(name: &str, choice: Choice, step: Step) {
     let deadline = writer.stands_still();
     if step.is_open() {
         for echo in &echoes {
-            echo.is_heard(n2, &format!("while the writer stands still at {step:?} ({choice:?})"));
+            echo.is_heard(n2, &format!("while the writer is stalled at {step:?} ({choice:?})"));
         }
     }
-    wait_past(deadline + u64::try_from(EPSILON.as_nanos()).expect("small"));
+    wait_past(deadline + u64::try_from(EPSILON.as_nanos()).expect("fits in a u64"));
     for echo in &echoes {
         echo.is_silent(n2, &format!("past its deadline, the writer stopped at {step:?} ({choice:?})"));
     }
     writer.goes_on();
     for echo in &echoes {
-        echo.is_silent(n2, &format!("when the writer went on from {step:?} ({choice:?})"));
+        echo.is_silent(n2, &format!("after the writer resumed from {step:?} ({choice:?})"));
     }
 }

@@ -1,4 +1,4 @@
-//! Beneath the gate: addresses that go by themselves.
+//! Address lifetimes: the kernel removes an address that is not renewed.
 
 use crate::common::*;
 use lease_gate::{Choice, set_lifetime};
@@ -12,20 +12,20 @@ fn an_address_goes_by_itself_unless_its_lifetime_is_renewed() {
         return;
     };
     let n1 = &lab.hosts()[0];
-    let shown = |own: &str| run(n1, &format!("ip addr show dev eth0 to {own}"));
+    let show_address = |own: &str| run(n1, &format!("ip addr show dev eth0 to {own}"));
     let set = |own: &str, lifetime| n1.within(|| set_lifetime(address(own), lifetime)).expect("n1 is up");
     for own in ADDRESSES {
-        assert!(shown(own).contains("valid_lft forever"));
+        assert!(show_address(own).contains("valid_lft forever"));
         assert_eq!(set(own, Duration::from_millis(1)).expect("set"), 1);
         assert_eq!(set(own, LONG).expect("renewed"), 1);
-        let left = shown(own);
-        assert!(left.contains("valid_lft 601sec") || left.contains("valid_lft 600sec"), "{left}");
+        let listing = show_address(own);
+        assert!(listing.contains("valid_lft 601sec") || listing.contains("valid_lft 600sec"), "{listing}");
         assert_eq!(set(own, Duration::from_millis(1500)).expect("set"), 1);
-        lab::eventually("its end", PATIENCE, || shown(own).is_empty());
-        assert_eq!(set(own, LONG).expect("no error"), 0, "it is on no interface");
+        lab::eventually("the address expires", PATIENCE, || show_address(own).is_empty());
+        assert_eq!(set(own, LONG).expect("no error"), 0, "the address is on no interface");
     }
-    for (own, said) in plain(n1).map(|own| own.to_string()).into_iter().zip(["forever", "forever"]) {
-        assert!(shown(&own).contains(said), "{own} is another address");
+    for (own, expected) in plain(n1).map(|own| own.to_string()).into_iter().zip(["forever", "forever"]) {
+        assert!(show_address(&own).contains(expected), "the host address {own} must be unchanged");
     }
 }
 
@@ -39,17 +39,17 @@ fn the_nodes_own_route_and_source_address_are_not_touched() {
         n1.within(|| set_lifetime(address(ADDRESSES[1]), lifetime)).expect("n1 is up").expect("set");
     };
     let check = |when: &str| {
-        let way = run(n1, "ip -6 route get fd99::7");
-        assert!(way.contains(&format!("src {own} ")) && !way.contains("expires"), "{when}: {way}");
+        let route = run(n1, "ip -6 route get fd99::7");
+        assert!(route.contains(&format!("src {own} ")) && !route.contains("expires"), "{when}: {route}");
         let routes = run(n1, "ip -6 route show fd99::/64");
         assert!(routes.contains("dev eth0") && !routes.contains("expires"), "{when}: {routes}");
     };
     set(LONG);
     check("after the first renewal");
     set(Duration::from_millis(1));
-    check("after the second");
-    lab::eventually("its end", PATIENCE, || run(n1, "ip addr show dev eth0 to fd99::100").is_empty());
-    check("when it has gone");
+    check("after the second renewal");
+    lab::eventually("the address expires", PATIENCE, || run(n1, "ip addr show dev eth0 to fd99::100").is_empty());
+    check("after the address expired");
 }
 
 #[test]
@@ -59,10 +59,10 @@ fn programs_that_follow_addresses_are_not_woken_by_each_renewal() {
     let n1 = &lab.hosts()[0];
     let mut monitor =
         n1.command("ip").args(["monitor", "address"]).stdout(Stdio::piped()).spawn().expect("ip");
-    let mut told = BufReader::new(monitor.stdout.take().expect("a pipe")).lines();
-    let mut next = || told.next().expect("it goes on").expect("text");
-    // Until it is heard, the monitor may not have begun to listen.
-    let marks = n1
+    let mut output = BufReader::new(monitor.stdout.take().expect("a pipe")).lines();
+    let mut next = || output.next().expect("`ip monitor` is running").expect("text");
+    // Change a marker address until `ip monitor` reports it, which proves that it has subscribed.
+    let marker = n1
         .command("sh")
         .args([
             "-c",
@@ -70,10 +70,10 @@ fn programs_that_follow_addresses_are_not_woken_by_each_renewal() {
         ])
         .stdout(Stdio::null())
         .spawn();
-    let mut marks = marks.expect("sh");
+    let mut marker = marker.expect("sh");
     while !next().contains("10.99.0.77") {}
-    marks.kill().expect("ended");
-    marks.wait().expect("ended");
+    marker.kill().expect("ended");
+    marker.wait().expect("ended");
     for own in ADDRESSES {
         for _ in 0..20 {
             let set = n1.within(|| set_lifetime(address(own), LONG)).expect("n1 is up");
@@ -81,14 +81,14 @@ fn programs_that_follow_addresses_are_not_woken_by_each_renewal() {
         }
     }
     run(n1, "ip addr add 10.99.0.78 dev lo");
-    let mut heard = Vec::new();
-    while !heard.last().is_some_and(|line: &String| line.contains("10.99.0.78")) {
-        heard.push(next());
+    let mut events = Vec::new();
+    while !events.last().is_some_and(|line: &String| line.contains("10.99.0.78")) {
+        events.push(next());
     }
     monitor.kill().expect("ended");
     monitor.wait().expect("ended");
     for own in ADDRESSES {
-        let changes = heard.iter().filter(|line| line.contains(&format!("{own}/"))).count();
+        let changes = events.iter().filter(|line| line.contains(&format!("{own}/"))).count();
         assert!((1..=3).contains(&changes), "{changes} changes of {own} in twenty renewals");
     }
 }

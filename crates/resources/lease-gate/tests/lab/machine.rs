@@ -1,4 +1,4 @@
-//! What machines permit, and what is opened where not everything is.
+//! Probing of the permitted backends, and the fallback if some are not permitted.
 
 use crate::common::*;
 use crate::roles::Helper;
@@ -18,12 +18,12 @@ fn what_is_permitted_is_what_is_opened() {
     match opened {
         Ok((gate, _)) => {
             assert_eq!(Some(gate.kind()), expected);
-            assert!(!gate.holes().is_empty(), "no gate sees everything, and it says so");
+            assert!(!gate.holes().is_empty(), "every backend reports its limitations");
         }
         Err(error) => assert_eq!((expected, error.to_string().contains("not permitted")), (None, true)),
     }
     let tables = run(n1, "nft list tables");
-    assert!(!tables.contains("probe"), "probing leaves nothing: {tables}");
+    assert!(!tables.contains("probe"), "the probe left a table behind: {tables}");
 }
 
 #[test]
@@ -41,11 +41,11 @@ fn an_unprivileged_container_may_use_nftables_and_is_told_why_not_more() {
     }
     let inside = probed("exec unshare -Urn");
     assert!(
-        inside.contains("addresses: Err(Refusal { why: \"this process is in a user namespace"),
+        inside.contains("addresses: Err(ProbeError { reason: \"this process is in a user namespace"),
         "{inside}"
     );
     assert!(inside.contains("nftables: Ok(())"), "{inside}");
     let without = probed("exec setpriv --bounding-set -net_admin,-sys_admin,-bpf");
-    assert!(without.contains("missing: CAP_NET_ADMIN, CAP_BPF, CAP_SYS_ADMIN"), "{without}");
+    assert!(without.contains("lacks CAP_NET_ADMIN, CAP_BPF, CAP_SYS_ADMIN"), "{without}");
     assert!(!without.contains("Ok(())"), "{without}");
 }

@@ -1,8 +1,8 @@
-//! The gate in the kernel, on hosts made of namespaces: `n1` has the clustered addresses and the gate, `n2`
+//! Tests of the gate in the real kernel, on hosts made of namespaces. `n1` has the virtual IPs and the gate, and `n2`
 //! is a client on its networks.
 //!
-//! Every promise is held for every sort of gate, and for IPv4 and IPv6. Times are generous: that a packet is
-//! still seen a second after the deadline is a failure, how soon the last one comes is not looked at.
+//! Each guarantee is tested with every backend, for IPv4 and IPv6. The timing is generous: a packet that passes a
+//! second after the deadline is a failure, but the exact time of the last packet is not checked.
 
 mod adoption;
 mod common;

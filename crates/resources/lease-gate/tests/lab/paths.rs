@@ -1,4 +1,4 @@
-//! All ways to an address: another interface, one that appears later, ports translated to a container.
+//! Every path to an address is gated: other interfaces, interfaces created later, and DNAT to a container.
 
 use crate::common::*;
 use lab::Network;
@@ -13,8 +13,8 @@ use std::process::Command;
 fn an_address_is_gated_on_every_interface() {
     for choice in CHOICES {
         let Some(lab) = site("an_address_is_gated_on_every_interface", choice) else { return };
-        let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-        // The client reaches it over the other network, where the host answers for it as well.
+        let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+        // The client reaches the address over the second network, where the host also responds for it.
         run(n2, &format!("ip route add 10.99.0.100/32 via {} dev eth1", n1.ipv4(Network::Second)));
         run(n2, &format!("ip -6 route add fd99::100/128 via {} dev eth1", n1.ipv6(Network::Second)));
         let mut gate = open(n1, choice);
@@ -48,31 +48,31 @@ fn the_host_itself_cannot_reach_a_closed_address_either() {
 fn an_interface_that_appears_later_is_noticed_and_gated() {
     for choice in CHOICES {
         let Some(lab) = site("an_interface_that_appears_later_is_noticed_and_gated", choice) else { return };
-        let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+        let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
         let mut gate = open(n1, choice);
-        let watch = n1.within(Watch::open).expect("n1 is up").expect("there is such a socket");
+        let watch = n1.within(Watch::open).expect("n1 is up").expect("the netlink socket opens");
         watch.clear().expect("readable");
         for own in ADDRESSES {
             gate.close(address(own)).expect("closed");
         }
-        let [here, there] = [n1, n2].map(|host| host.pid().expect("it is up").to_string());
+        let [n1_pid, n2_pid] = [n1, n2].map(|host| host.pid().expect("the host is up").to_string());
         let line = [
-            "link", "add", "late0", "netns", &here, "type", "veth", "peer", "name", "late1", "netns", &there,
+            "link", "add", "late0", "netns", &n1_pid, "type", "veth", "peer", "name", "late1", "netns", &n2_pid,
         ];
-        assert!(Command::new("ip").args(line).status().expect("it starts").success());
+        assert!(Command::new("ip").args(line).status().expect("the command starts").success());
         for (host, name, number) in [(n1, "late0", 1), (n2, "late1", 2)] {
             run(host, &format!("ip link set {name} up && ip addr add 10.99.9.{number}/24 dev {name}"));
             run(host, &format!("ip addr add fd99:9::{number}/64 dev {name} nodad"));
         }
         run(n2, "ip route add 10.99.0.100/32 via 10.99.9.1 && ip -6 route add fd99::100/128 via fd99:9::1");
 
-        lab::eventually("word of the interface", PATIENCE, || watch.clear().expect("readable"));
+        lab::eventually("a notification about the interface", PATIENCE, || watch.clear().expect("readable"));
         let coverage = cover(n1, &mut gate);
         assert!(
             coverage.added.contains(&"late0".to_owned()) && coverage.uncovered.is_empty(),
             "{coverage:?}"
         );
-        assert_eq!(cover(n1, &mut gate).added, Vec::<String>::new(), "all is covered");
+        assert_eq!(cover(n1, &mut gate).added, Vec::<String>::new(), "every interface is already covered");
         for own in ADDRESSES {
             let echo = Echo::on(n1, address(own));
             echo.is_silent(n2, "over the late interface, closed");
@@ -89,7 +89,7 @@ fn an_interface_that_appears_later_is_noticed_and_gated() {
 fn a_port_that_is_translated_to_a_container_is_gated() {
     for choice in CHOICES {
         let Some(lab) = site("a_port_that_is_translated_to_a_container_is_gated", choice) else { return };
-        let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+        let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
         let mut gate = open(n1, choice);
         run(
             n1,
@@ -97,16 +97,16 @@ fn a_port_that_is_translated_to_a_container_is_gated() {
              && ip -n box link set in0 up && echo 1 >/proc/sys/net/ipv4/ip_forward \
              && echo 1 >/proc/sys/net/ipv6/conf/all/forwarding",
         );
-        for (here, there, more) in [("10.77.0.1", "10.77.0.2", "24"), ("fd77::1", "fd77::2", "64 nodad")] {
+        for (host_ip, container_ip, suffix) in [("10.77.0.1", "10.77.0.2", "24"), ("fd77::1", "fd77::2", "64 nodad")] {
             run(
                 n1,
-                &format!("ip addr add {here}/{more} dev out0 && ip -n box addr add {there}/{more} dev in0"),
+                &format!("ip addr add {host_ip}/{suffix} dev out0 && ip -n box addr add {container_ip}/{suffix} dev in0"),
             );
-            run(n1, &format!("ip -n box route add default via {here}"));
+            run(n1, &format!("ip -n box route add default via {host_ip}"));
         }
         let in_box = || {
-            let space = File::open("/run/netns/box").expect("it was made");
-            move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network)).expect("entered");
+            let namespace = File::open("/run/netns/box").expect("the namespace exists");
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).expect("entered");
             ["10.77.0.2:5000", "[fd77::2]:5000"].map(|own| UdpSocket::bind(own).expect("the port is free"))
         };
         let _echoes = n1.within(in_box).expect("n1 is up").map(Echo::with);
@@ -119,13 +119,13 @@ fn a_port_that_is_translated_to_a_container_is_gated() {
         assert_eq!(cover(n1, &mut gate).uncovered, []);
         for own in ADDRESSES {
             let translated = SocketAddr::new(address(own), 5000);
-            lab::eventually("an answer from the container", PATIENCE, || asks(n2, translated));
+            lab::eventually("a response from the container", PATIENCE, || asks(n2, translated));
             gate.close(translated.ip()).expect("closed");
             for _ in 0..4 {
-                assert!(!asks(n2, translated), "{choice:?}: the container answered through a closed gate");
+                assert!(!asks(n2, translated), "{choice:?}: the container responded through a closed gate");
             }
             gate.set(translated.ip(), after(LONG)).expect("opened");
-            lab::eventually("an answer from the container again", PATIENCE, || asks(n2, translated));
+            lab::eventually("a response from the container again", PATIENCE, || asks(n2, translated));
         }
         assert!(run(n1, "nft list table inet stranger").contains("to 10.77.0.2:5000"));
     }
@@ -135,26 +135,26 @@ fn a_port_that_is_translated_to_a_container_is_gated() {
 fn an_interface_that_returns_under_its_old_name_is_gated() {
     for choice in CHOICES {
         let Some(lab) = site("an_interface_that_returns_under_its_old_name_is_gated", choice) else { return };
-        let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-        let [here, there] = [n1, n2].map(|host| host.pid().expect("it is up").to_string());
-        let appear = || {
-            let line = format!("link add back0 netns {here} type veth peer name back1 netns {there}");
-            assert!(Command::new("ip").args(line.split(' ')).status().expect("it starts").success());
+        let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+        let [n1_pid, n2_pid] = [n1, n2].map(|host| host.pid().expect("the host is up").to_string());
+        let create_link = || {
+            let line = format!("link add back0 netns {n1_pid} type veth peer name back1 netns {n2_pid}");
+            assert!(Command::new("ip").args(line.split(' ')).status().expect("the command starts").success());
             for (host, name, number) in [(n1, "back0", 1), (n2, "back1", 2)] {
                 run(host, &format!("ip link set {name} up && ip addr add 10.99.9.{number}/24 dev {name}"));
             }
             run(n2, "ip route replace 10.99.0.100/32 via 10.99.9.1");
         };
-        appear();
+        create_link();
         let mut gate = open(n1, choice);
         gate.close(address(ADDRESSES[0])).expect("closed");
         let echo = Echo::on(n1, address(ADDRESSES[0]));
         echo.is_silent(n2, "closed");
         run(n1, "ip link del back0");
-        appear();
+        create_link();
         assert_eq!(cover(n1, &mut gate).uncovered, []);
-        echo.is_silent(n2, "over the interface that is back");
+        echo.is_silent(n2, "over the recreated interface");
         gate.set(echo.at.ip(), after(LONG)).expect("opened");
-        echo.is_heard(n2, "over the interface that is back");
+        echo.is_heard(n2, "over the recreated interface");
     }
 }

@@ -1,5 +1,4 @@
-//! Processes of their own, that can be stopped and killed: this very program, told what to do by its
-//! environment.
+//! Helper processes that tests can stop and kill. Each is this test binary, with its role set in the environment.
 
 use crate::common::*;
 use lab::Host;
@@ -12,20 +11,20 @@ use std::process::{Child, ChildStdout, Stdio};
 const ROLE: &str = "STEADFAST_GATE_ROLE";
 const CHOICE: &str = "STEADFAST_GATE_CHOICE";
 
-/// Where a writer stands still.
+/// The step at which a writer stalls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It has its grant, and no gate yet.
+    /// The writer has a grant, but has not created the gate.
     Granted,
-    /// It has opened the gate, and written nothing.
+    /// The writer has created the gate, but has not set a deadline.
     GateOpened,
-    /// It has opened one address, and not the other.
+    /// The writer has opened the first address only.
     OneWritten,
-    /// It has opened the addresses.
+    /// The writer has opened both addresses.
     Written,
-    /// It has renewed them once, and has a third grant.
+    /// The writer has renewed the addresses once, and has a third grant.
     GrantedAgain,
-    /// It has renewed them twice.
+    /// The writer has renewed the addresses twice.
     Renewed,
 }
 
@@ -33,32 +32,32 @@ impl Step {
     pub(crate) const ALL: [Self; 6] =
         [Self::Granted, Self::GateOpened, Self::OneWritten, Self::Written, Self::GrantedAgain, Self::Renewed];
 
-    /// Whether the addresses are open there.
+    /// Whether both addresses are open at this step.
     pub(crate) fn is_open(self) -> bool {
         matches!(self, Self::Written | Self::GrantedAgain | Self::Renewed)
     }
 }
 
-/// A process of a host with a role.
+/// A helper process on a lab host.
 pub(crate) struct Helper {
     child: Child,
     output: BufReader<ChildStdout>,
 }
 
 impl Helper {
-    /// One with this role.
+    /// Starts a helper with the given role.
     pub(crate) fn start(host: &Host, role: &str, choice: Choice) -> Self {
         Self::start_by(host, "exec", role, choice)
     }
 
-    /// One that a shell starts with this before it.
-    pub(crate) fn start_by(host: &Host, before: &str, role: &str, choice: Choice) -> Self {
-        let own = std::env::current_exe().expect("it runs");
-        let line = format!("{before} {} --exact roles::what_a_helper_does --nocapture", own.display());
+    /// Starts a helper through a shell, with `prefix` in front of its command line.
+    pub(crate) fn start_by(host: &Host, prefix: &str, role: &str, choice: Choice) -> Self {
+        let own = std::env::current_exe().expect("the process is running");
+        let line = format!("{prefix} {} --exact roles::helper_process_main --nocapture", own.display());
         let command = host.command("sh").args(["-c", &line]);
         let command = command.env(ROLE, role).env(CHOICE, format!("{choice:?}"));
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
-        let output = BufReader::new(child.stdout.take().expect("it was asked for"));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the command starts");
+        let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         Self { child, output }
     }
 
@@ -66,58 +65,58 @@ impl Helper {
         Self::start(host, &format!("{step:?}"), choice)
     }
 
-    /// The rest of the next line that begins with this word.
+    /// Waits for an output line that contains `word`, and returns the rest of that line.
     pub(crate) fn says(&mut self, word: &str) -> String {
         let mut line = String::new();
         loop {
             line.clear();
-            let count = self.output.read_line(&mut line).expect("it is there");
-            assert!(count > 0, "it ended before it said {word}");
-            // The test harness may have begun the line.
+            let count = self.output.read_line(&mut line).expect("stdout is readable");
+            assert!(count > 0, "the helper exited before it printed {word}");
+            // The test harness may have printed a prefix on the same line.
             if let Some((_, rest)) = line.split_once(word) {
                 return rest.trim().to_owned();
             }
         }
     }
 
-    /// Waits until it says that it is about to stand still, stops it, and lets it find out; the deadline
-    /// of its last grant.
+    /// Waits until the writer reaches its step, stops it with SIGSTOP, and sends the line that it is waiting for.
+    /// Returns the deadline of its last grant.
     pub(crate) fn stands_still(&mut self) -> u64 {
         let deadline = self.says("DEADLINE").parse().expect("a number");
         self.signal(Signal::STOP);
         let stat = format!("/proc/{}/stat", self.child.id());
         let stopped = || std::fs::read_to_string(&stat).is_ok_and(|stat| stat.contains(") T "));
-        lab::eventually("the writer standing still", PATIENCE, stopped);
-        // It waits for a line before the next step, so that it is stopped in no other.
-        self.child.stdin.take().expect("it has one").write_all(b"go on\n").expect("it is there");
+        lab::eventually("the writer is stopped", PATIENCE, stopped);
+        // The writer waits for a line before its next step, so that it cannot be stopped at a different step.
+        self.child.stdin.take().expect("stdin is piped").write_all(b"go on\n").expect("stdin is writable");
         deadline
     }
 
-    /// Lets it go on, to its end.
+    /// Resumes the writer and waits until it exits.
     pub(crate) fn goes_on(mut self) {
         self.signal(Signal::CONT);
         self.says("DONE");
-        self.child.wait().expect("it ends");
+        self.child.wait().expect("the process exits");
     }
 
-    /// Ends it as a crash would.
+    /// Kills the helper to simulate a crash.
     pub(crate) fn kill(mut self) {
-        self.child.kill().expect("it runs");
-        self.child.wait().expect("it ends");
+        self.child.kill().expect("the process is running");
+        self.child.wait().expect("the process exits");
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("it is a process");
-        kill_process(pid, signal).expect("it runs");
+        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("a valid PID");
+        kill_process(pid, signal).expect("the process is running");
     }
 }
 
-/// Does what the environment says; as a test, it does nothing.
+/// The entry point of a helper process. Does nothing if no role is set, as in a normal test run.
 #[test]
-fn what_a_helper_does() {
+fn helper_process_main() {
     let Ok(role) = std::env::var(ROLE) else { return };
-    let choice = std::env::var(CHOICE).expect("said with the role");
-    let choice = CHOICES.into_iter().find(|known| format!("{known:?}") == choice).expect("it is one");
+    let choice = std::env::var(CHOICE).expect("the backend is set together with the role");
+    let choice = CHOICES.into_iter().find(|known| format!("{known:?}") == choice).expect("a known backend");
     match role.as_str() {
         "holds" => hold(choice),
         "serves" => serve(),
@@ -130,12 +129,12 @@ fn what_a_helper_does() {
     print_line("DONE");
 }
 
-/// One line to whoever started this process.
+/// Prints a line for the parent process.
 fn print_line(line: &str) {
-    writeln!(std::io::stdout(), "{line}").expect("somebody reads it");
+    writeln!(std::io::stdout(), "{line}").expect("the parent reads stdout");
 }
 
-/// Opens both addresses for long, and holds the gate until it is killed.
+/// Opens both addresses with a long lease, and holds the gate until the process is killed.
 fn hold(choice: Choice) {
     let (mut gate, _) = Gate::open_or_adopt("n1", choice, None).expect("permitted");
     let deadline = after(LONG);
@@ -146,39 +145,39 @@ fn hold(choice: Choice) {
     std::thread::sleep(LONG);
 }
 
-/// Answers datagrams on all addresses of the host, on a port of its own.
+/// Runs a UDP echo server on the wildcard address and an ephemeral port.
 fn serve() {
-    // One of IPv6 for everything takes IPv4 as well.
+    // An IPv6 wildcard socket also receives IPv4.
     let socket = UdpSocket::bind("[::]:0").expect("any port");
     print_line(&format!("PORT {}", socket.local_addr().expect("bound").port()));
     let mut buffer = [0; 64];
     loop {
         if let Ok((count, from)) = socket.recv_from(&mut buffer) {
-            // One that the gate drops is an error here.
+            // Sending fails if the gate drops the datagram.
             let _ = socket.send_to(&buffer[..count], from);
         }
     }
 }
 
-/// Gets grants and writes them down, as a daemon does, and stands still at one step.
-fn write(still: Step, choice: Choice) {
-    let lease = u64::try_from(LEASE.as_nanos()).expect("small");
+/// Simulates a daemon that receives grants and writes their deadlines, and that stalls at the step `stall_at`.
+fn write(stall_at: Step, choice: Choice) {
+    let lease = u64::try_from(LEASE.as_nanos()).expect("fits in a u64");
     let mut deadline = boot_now_ns() + lease;
     let pause = |step: Step, deadline: u64| {
-        if step == still {
+        if step == stall_at {
             print_line(&format!("DEADLINE {deadline}"));
-            std::io::stdin().read_line(&mut String::new()).expect("it is read");
+            std::io::stdin().read_line(&mut String::new()).expect("stdin is readable");
         }
     };
     pause(Step::Granted, deadline);
     let (mut gate, _) = Gate::open_or_adopt("n1", choice, None).expect("permitted");
     pause(Step::GateOpened, deadline);
-    // Errors are what is wanted of what comes late.
+    // Errors are expected for late writes.
     let _ = gate.set(address(ADDRESSES[0]), deadline);
     pause(Step::OneWritten, deadline);
     let _ = gate.set(address(ADDRESSES[1]), deadline);
     pause(Step::Written, deadline);
-    if still == Step::GrantedAgain || still == Step::Renewed {
+    if stall_at == Step::GrantedAgain || stall_at == Step::Renewed {
         deadline = boot_now_ns() + lease;
         ADDRESSES.iter().for_each(|own| gate.set(address(own), deadline).expect("renewed"));
         deadline = boot_now_ns() + lease;

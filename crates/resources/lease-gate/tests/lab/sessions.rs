@@ -1,4 +1,4 @@
-//! Sessions from before a gate closed.
+//! Connections that were established before a gate closed.
 
 use crate::common::*;
 use lab::{Host, Lab};
@@ -7,40 +7,40 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-/// A session of a client with something on an address of `n1`; the listener goes on.
+/// A TCP connection from a client to an address of `n1`, with the listener that accepted it.
 struct Session {
     listener: TcpListener,
     server: TcpStream,
     client: TcpStream,
 }
 
-/// How long a read waits before it is asked again.
+/// Timeout of one read attempt.
 const MOMENT: Duration = Duration::from_millis(50);
 
 fn session(lab: &Lab, own: IpAddr, listen: IpAddr) -> Session {
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let listener = n1.within(|| TcpListener::bind((listen, 0))).expect("n1 is up").expect("bound");
-    let at = SocketAddr::new(own, listener.local_addr().expect("bound").port());
-    let client = n2.within(|| TcpStream::connect(at)).expect("n2 is up").expect("it listens");
+    let server_address = SocketAddr::new(own, listener.local_addr().expect("bound").port());
+    let client = n2.within(|| TcpStream::connect(server_address)).expect("n2 is up").expect("the server is listening");
     let (server, _) = listener.accept().expect("accepted");
-    for end in [&client, &server] {
-        end.set_read_timeout(Some(MOMENT)).expect("not zero");
+    for stream in [&client, &server] {
+        stream.set_read_timeout(Some(MOMENT)).expect("the timeout is not zero");
     }
     Session { listener, server, client }
 }
 
-/// What one end reads: something, the session's end, or nothing yet.
-fn reads(mut end: &TcpStream) -> Option<Result<usize, ErrorKind>> {
-    match end.read(&mut [0; 16]) {
+/// The result of reading from one end of a connection, or `None` on timeout.
+fn reads(mut stream: &TcpStream) -> Option<Result<usize, ErrorKind>> {
+    match stream.read(&mut [0; 16]) {
         Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => None,
         other => Some(other.map_err(|error| error.kind())),
     }
 }
 
-/// The addresses, and what a server of each listens on: itself, or everything.
+/// Pairs of a virtual IP and the address that its server binds: the same address or the wildcard.
 fn ways() -> [(IpAddr, IpAddr); 4] {
     let [v4, v6] = ADDRESSES.map(address);
-    // A socket of IPv6 for everything takes IPv4 too, under a mapped address.
+    // An IPv6 wildcard socket also accepts IPv4, with an IPv4-mapped address.
     [(v4, v4), (v6, v6), (v4, address("::")), (v6, address("::"))]
 }
 
@@ -48,69 +48,69 @@ fn ways() -> [(IpAddr, IpAddr); 4] {
 fn a_session_that_is_not_ended_comes_back_and_one_that_is_does_not() {
     let name = "a_session_that_is_not_ended_comes_back_and_one_that_is_does_not";
     let Some(lab) = site(name, Choice::Best) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
     let mut gate = open(n1, Choice::Best);
     for (own, listen) in ways() {
         gate.set(own, after(LONG)).expect("opened");
         let Session { listener, server, mut client } = session(&lab, own, listen);
         gate.close(own).expect("closed");
-        client.write_all(b"kept").expect("it is in the kernel");
+        client.write_all(b"kept").expect("the data is buffered");
         assert_eq!(reads(&server), None, "nothing passes a closed gate");
         gate.set(own, after(LONG)).expect("opened");
-        // Why sessions have to be ended: this one goes on where it was.
-        lab::eventually("what was sent meanwhile", PATIENCE, || matches!(reads(&server), Some(Ok(4))));
+        // This is why connections must be destroyed: otherwise they resume.
+        lab::eventually("the retransmitted data", PATIENCE, || matches!(reads(&server), Some(Ok(4))));
 
         gate.close(own).expect("closed");
-        client.write_all(b"lost").expect("it is in the kernel");
-        let ended = n1.within(|| destroy_sockets(own)).expect("n1 is up").expect("this kernel can");
-        assert_eq!(ended, 1, "{own} on {listen}");
+        client.write_all(b"lost").expect("the data is buffered");
+        let destroyed = n1.within(|| destroy_sockets(own)).expect("n1 is up").expect("sockets are destroyed");
+        assert_eq!(destroyed, 1, "{own} on {listen}");
         gate.set(own, after(LONG)).expect("opened");
-        assert!(matches!(reads(&server), Some(Err(_) | Ok(0))), "the server's end is gone");
-        let refused = || matches!(reads(&client), Some(Err(ErrorKind::ConnectionReset)));
-        lab::eventually("the client being told", PATIENCE, refused);
+        assert!(matches!(reads(&server), Some(Err(_) | Ok(0))), "the server's socket is destroyed");
+        let is_reset = || matches!(reads(&client), Some(Err(ErrorKind::ConnectionReset)));
+        lab::eventually("a reset at the client", PATIENCE, is_reset);
 
-        // Whoever listened does so still.
-        let at = SocketAddr::new(own, listener.local_addr().expect("bound").port());
-        let next = n2.within(|| TcpStream::connect(at)).expect("n2 is up");
-        drop(next.expect("new sessions are welcome"));
+        // The listening socket is not affected.
+        let server_address = SocketAddr::new(own, listener.local_addr().expect("bound").port());
+        let next = n2.within(|| TcpStream::connect(server_address)).expect("n2 is up");
+        drop(next.expect("new connections are accepted"));
     }
 }
 
 #[test]
 fn only_the_sessions_of_that_address_end() {
     let Some(lab) = site("only_the_sessions_of_that_address_end", Choice::Best) else { return };
-    let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-    let end = |own: &str| n1.within(|| destroy_sockets(address(own))).expect("n1 is up").expect("it can");
-    assert_eq!(end("10.99.0.100"), 0, "there is none");
+    let [n1, n2] = lab.hosts() else { unreachable!("the lab has two hosts") };
+    let destroy = |own: &str| n1.within(|| destroy_sockets(address(own))).expect("n1 is up").expect("destroyed");
+    assert_eq!(destroy("10.99.0.100"), 0, "there are no connections yet");
     let plain = session(&lab, plain(n1)[0], plain(n1)[0]);
-    let [four, six] = ADDRESSES.map(|own| session(&lab, address(own), address(own)));
-    // One that nobody accepted, one of UDP, and a socket of UDP that has no session.
-    let waiting = SocketAddr::new(address(ADDRESSES[0]), four.listener.local_addr().expect("bound").port());
-    let waiting = n2.within(|| TcpStream::connect(waiting)).expect("n2 is up").expect("it listens");
+    let [ipv4, ipv6] = ADDRESSES.map(|own| session(&lab, address(own), address(own)));
+    // An unaccepted TCP connection, a connected UDP socket, and an unconnected UDP socket.
+    let waiting = SocketAddr::new(address(ADDRESSES[0]), ipv4.listener.local_addr().expect("bound").port());
+    let waiting = n2.within(|| TcpStream::connect(waiting)).expect("n2 is up").expect("the server is listening");
     let datagrams = udp(n1, Some(SocketAddr::new(n2.ipv4(lab::Network::First).into(), 9)));
-    let free = udp(n1, None);
+    let unconnected = udp(n1, None);
 
-    assert_eq!(end(ADDRESSES[0]), 3);
-    assert!(datagrams.send(b"x").is_err(), "it has ended");
-    assert!(free.send_to(b"x", (n2.ipv4(lab::Network::First), 9)).is_ok());
-    for mut kept in [plain.client, six.client] {
-        kept.write_all(b"kept").expect("it is there");
+    assert_eq!(destroy(ADDRESSES[0]), 3);
+    assert!(datagrams.send(b"x").is_err(), "the connected UDP socket is destroyed");
+    assert!(unconnected.send_to(b"x", (n2.ipv4(lab::Network::First), 9)).is_ok());
+    for mut kept in [plain.client, ipv6.client] {
+        kept.write_all(b"kept").expect("the connection is intact");
     }
-    for kept in [plain.server, six.server] {
-        lab::eventually("what was sent", PATIENCE, || matches!(reads(&kept), Some(Ok(4))));
+    for kept in [plain.server, ipv6.server] {
+        lab::eventually("the data arrives", PATIENCE, || matches!(reads(&kept), Some(Ok(4))));
     }
-    let refused = |end: &TcpStream| matches!(reads(end), Some(Err(ErrorKind::ConnectionReset)));
-    lab::eventually("both clients being told", PATIENCE, || refused(&four.client));
-    lab::eventually("both clients being told", PATIENCE, || refused(&waiting));
+    let is_reset = |stream: &TcpStream| matches!(reads(stream), Some(Err(ErrorKind::ConnectionReset)));
+    lab::eventually("a reset of the accepted connection", PATIENCE, || is_reset(&ipv4.client));
+    lab::eventually("a reset of the unaccepted connection", PATIENCE, || is_reset(&waiting));
 }
 
 fn udp(host: &Host, peer: Option<SocketAddr>) -> UdpSocket {
     let open = || {
-        let socket = UdpSocket::bind((ADDRESSES[0], 0)).expect("the address is there");
+        let socket = UdpSocket::bind((ADDRESSES[0], 0)).expect("the address exists");
         if let Some(peer) = peer {
             socket.connect(peer).expect("connected");
         }
         socket
     };
-    host.within(open).expect("it is up")
+    host.within(open).expect("the host is up")
 }

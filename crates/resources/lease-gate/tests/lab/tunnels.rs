@@ -1,6 +1,6 @@
-//! Interfaces whose packets begin with IP itself, as those of tunnels do. One end of a tunnel is the host's,
-//! the other is this test.
-#![allow(unsafe_code, reason = "a tunnel is told its name by an ioctl")]
+//! Interfaces without a link-layer header, such as tunnels. The host has one end of a tun device, and the test has the
+//! other.
+#![allow(unsafe_code, reason = "a tun device is configured with an ioctl")]
 
 use crate::common::*;
 use lab::Host;
@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
-/// Our end of the tunnel `tun0`, which is the host's from now on.
+/// Creates `tun0` on the host, and returns its user-space end.
 fn tunnel(host: &Host) -> Option<File> {
     let open = || {
         let options =
@@ -19,12 +19,12 @@ fn tunnel(host: &Host) -> Option<File> {
         let mut request = [0_u8; 40];
         request[..4].copy_from_slice(b"tun0");
         let flags = libc::IFF_TUN | libc::IFF_NO_PI;
-        request[16..18].copy_from_slice(&u16::try_from(flags).expect("they fit").to_ne_bytes());
+        request[16..18].copy_from_slice(&u16::try_from(flags).expect("the flags fit in a u16").to_ne_bytes());
         // SAFETY: TUNSETIFF reads and writes a `struct ifreq`, which is as long as this buffer.
         let done = unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, request.as_mut_ptr()) };
         (done == 0).then_some(file)
     };
-    let file = host.within(open).expect("it is up")?;
+    let file = host.within(open).expect("the host is up")?;
     run(
         host,
         "ip link set tun0 up && ip addr add 10.88.0.1/24 dev tun0 && ip addr add fd88::1/64 dev tun0 nodad",
@@ -37,7 +37,7 @@ fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let sum: u32 =
         pairs.map(|pair| u32::from(u16::from_be_bytes([pair[0], *pair.get(1).unwrap_or(&0)]))).sum();
     let folded = (sum & 0xffff) + (sum >> 16);
-    (!u16::try_from((folded & 0xffff) + (folded >> 16)).expect("it is folded")).to_be_bytes()
+    (!u16::try_from((folded & 0xffff) + (folded >> 16)).expect("the folded sum fits in a u16")).to_be_bytes()
 }
 
 fn octets(address: IpAddr) -> Vec<u8> {
@@ -47,7 +47,7 @@ fn octets(address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// A datagram from the far end of the tunnel.
+/// Builds a UDP packet from the remote end of the tunnel.
 fn datagram(to: SocketAddr) -> Vec<u8> {
     let from = octets(address(if to.is_ipv4() { "10.88.0.9" } else { "fd88::9" }));
     let own = octets(to.ip());
@@ -66,15 +66,15 @@ fn datagram(to: SocketAddr) -> Vec<u8> {
     [head, udp].concat()
 }
 
-/// Whether the host answers through the tunnel.
-fn answers(tunnel: &mut File, at: SocketAddr) -> bool {
+/// Whether the host responds through the tunnel.
+fn answers(tunnel: &mut File, server: SocketAddr) -> bool {
     let mut buffer = [0; 256];
-    tunnel.write_all(&datagram(at)).expect("it is there");
-    let until = std::time::Instant::now() + std::time::Duration::from_millis(50);
-    while std::time::Instant::now() < until {
+    tunnel.write_all(&datagram(server)).expect("the tunnel is writable");
+    let deadline = std::time::Instant::now() + std::time::Duration::from_millis(50);
+    while std::time::Instant::now() < deadline {
         match tunnel.read(&mut buffer) {
             Ok(count) => {
-                let (own, from) = (octets(at.ip()), if at.is_ipv4() { 12 } else { 8 });
+                let (own, from) = (octets(server.ip()), if server.is_ipv4() { 12 } else { 8 });
                 if buffer[..count].ends_with(b"ping") && buffer[from..].starts_with(&own) {
                     return true;
                 }
@@ -89,9 +89,9 @@ fn answers(tunnel: &mut File, at: SocketAddr) -> bool {
 }
 
 #[track_caller]
-fn is_heard(tunnel: &mut File, at: SocketAddr, when: &str) {
-    let what = format!("an answer of {at} through the tunnel {when}");
-    lab::eventually(&what, PATIENCE, || answers(tunnel, at));
+fn is_heard(tunnel: &mut File, server: SocketAddr, when: &str) {
+    let what = format!("a response from {server} through the tunnel {when}");
+    lab::eventually(&what, PATIENCE, || answers(tunnel, server));
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_tunnel_is_gated_like_any_interface() {
             is_heard(&mut tunnel, echo.at, "without a gate");
             gate.close(echo.at.ip()).expect("closed");
             for _ in 0..4 {
-                assert!(!answers(&mut tunnel, echo.at), "{choice:?}: {own} answered though closed");
+                assert!(!answers(&mut tunnel, echo.at), "{choice:?}: {own} responded through a closed gate");
             }
             gate.set(echo.at.ip(), after(LONG)).expect("opened");
             is_heard(&mut tunnel, echo.at, "when open");

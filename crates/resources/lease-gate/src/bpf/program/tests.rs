@@ -1,11 +1,11 @@
-//! What the programs are, line by line, and what they say to packets: the kernel itself runs them.
+//! Compares the programs with their expected listings, and runs them in the kernel on test packets.
 
 use super::*;
 use crate::bpf::call::{self, Map, MapKind, ProgramKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd as _, OwnedFd};
 
-/// The lines of a program, with the number of the slot each begins at.
+/// Disassembles a program, prefixing each instruction with its slot number.
 fn listing(program: &[Instruction]) -> String {
     let mut at = 0;
     let lines = program.iter().map(|instruction| {
@@ -53,7 +53,7 @@ fn the_programs_of_addresses_are_these() {
     }
 }
 
-/// The addresses of the tests: one that is open, one that is closed, one that is not gated; v4 and v6.
+/// Test addresses, IPv4 and IPv6: with an open gate, with a closed gate, and without a gate.
 const OPEN: [&str; 2] = ["10.0.0.1", "fd00::1"];
 const CLOSED: [&str; 2] = ["10.0.0.2", "fd00::2"];
 const FREE: [&str; 2] = ["10.0.0.3", "fd00::3"];
@@ -73,15 +73,15 @@ struct Loaded {
 
 impl Loaded {
     fn passes(&self, frame: &[u8]) -> bool {
-        match call::run(self.program.as_fd(), frame).expect("the kernel runs it") {
+        match call::run(self.program.as_fd(), frame).expect("the kernel runs the program") {
             NEXT => true,
             DROP => false,
-            other => panic!("verdict {other} of a packet going {:?}", self.direction),
+            other => panic!("unexpected verdict {other} for direction {:?}", self.direction),
         }
     }
 }
 
-/// The program for Ethernet of that direction, in the kernel.
+/// Loads the Ethernet program for `direction` into the kernel. Skips the test if eBPF is not permitted.
 fn loaded(test: &str, direction: Direction) -> Option<Loaded> {
     let map = match Map::create(MapKind::Hash, 16, 16, "sf_test") {
         Ok(map) => map,
@@ -97,7 +97,7 @@ fn loaded(test: &str, direction: Direction) -> Option<Loaded> {
         }
     }
     let code = address_gate(direction, Framing::Ethernet, map.descriptor());
-    let program = call::load(ProgramKind::Interface, &code, "sf_test").expect("the verifier accepts it");
+    let program = call::load(ProgramKind::Interface, &code, "sf_test").expect("the verifier accepts the program");
     Some(Loaded { direction, program })
 }
 
@@ -142,19 +142,19 @@ fn arp(kind: u8, sender: &str, target: &str) -> Vec<u8> {
     ethernet(&[], 0x0806, &packet)
 }
 
-/// All tags that a frame may have: none, one, two of either sort.
+/// VLAN tag combinations: none, one or two tags, of both types.
 const TAGS: [&[u16]; 5] = [&[], &[0x8100], &[0x88a8], &[0x88a8, 0x8100], &[0x8100, 0x8100]];
 
 #[test]
 fn going_out_the_sender_decides_whatever_the_tags() {
-    let Some(out) = loaded("going_out_the_sender_decides_whatever_the_tags", Direction::Out) else { return };
+    let Some(egress) = loaded("going_out_the_sender_decides_whatever_the_tags", Direction::Out) else { return };
     for tags in TAGS {
         for (own, passes) in [(OPEN, true), (CLOSED, false), (FREE, true)] {
             for other in [OPEN, CLOSED, FREE] {
-                let four = ethernet(tags, 0x0800, &ipv4(own[0], other[0]));
-                let six = ethernet(tags, 0x86dd, &ipv6(own[1], other[1], 17, &[0; 8]));
-                assert_eq!(out.passes(&four), passes, "{tags:x?} {own:?} to {other:?}");
-                assert_eq!(out.passes(&six), passes, "{tags:x?} {own:?} to {other:?}");
+                let ipv4_frame = ethernet(tags, 0x0800, &ipv4(own[0], other[0]));
+                let ipv6_frame = ethernet(tags, 0x86dd, &ipv6(own[1], other[1], 17, &[0; 8]));
+                assert_eq!(egress.passes(&ipv4_frame), passes, "{tags:x?} {own:?} to {other:?}");
+                assert_eq!(egress.passes(&ipv6_frame), passes, "{tags:x?} {own:?} to {other:?}");
             }
         }
     }
@@ -162,16 +162,16 @@ fn going_out_the_sender_decides_whatever_the_tags() {
 
 #[test]
 fn coming_in_the_receiver_decides_whatever_the_tags() {
-    let Some(inward) = loaded("coming_in_the_receiver_decides_whatever_the_tags", Direction::In) else {
+    let Some(ingress) = loaded("coming_in_the_receiver_decides_whatever_the_tags", Direction::In) else {
         return;
     };
     for tags in TAGS {
         for (own, passes) in [(OPEN, true), (CLOSED, false), (FREE, true)] {
             for other in [OPEN, CLOSED, FREE] {
-                let four = ethernet(tags, 0x0800, &ipv4(other[0], own[0]));
-                let six = ethernet(tags, 0x86dd, &ipv6(other[1], own[1], 17, &[0; 8]));
-                assert_eq!(inward.passes(&four), passes, "{tags:x?} {other:?} to {own:?}");
-                assert_eq!(inward.passes(&six), passes, "{tags:x?} {other:?} to {own:?}");
+                let ipv4_frame = ethernet(tags, 0x0800, &ipv4(other[0], own[0]));
+                let ipv6_frame = ethernet(tags, 0x86dd, &ipv6(other[1], own[1], 17, &[0; 8]));
+                assert_eq!(ingress.passes(&ipv4_frame), passes, "{tags:x?} {other:?} to {own:?}");
+                assert_eq!(ingress.passes(&ipv6_frame), passes, "{tags:x?} {other:?} to {own:?}");
             }
         }
     }
@@ -180,43 +180,43 @@ fn coming_in_the_receiver_decides_whatever_the_tags() {
 #[test]
 fn a_closed_address_is_neither_claimed_nor_answered_for_and_others_are() {
     let name = "a_closed_address_is_neither_claimed_nor_answered_for_and_others_are";
-    let Some(out) = loaded(name, Direction::Out) else { return };
+    let Some(egress) = loaded(name, Direction::Out) else { return };
     for (own, passes) in [(OPEN, true), (CLOSED, false), (FREE, true)] {
         for kind in [1, 2] {
             for target in [OPEN[0], CLOSED[0], FREE[0]] {
-                assert_eq!(out.passes(&arp(kind, own[0], target)), passes, "ARP of {} for {target}", own[0]);
+                assert_eq!(egress.passes(&arp(kind, own[0], target)), passes, "ARP from {} for {target}", own[0]);
             }
-            assert_eq!(out.passes(&arp(kind, "0.0.0.0", own[0])), passes, "ARP of nobody for {}", own[0]);
+            assert_eq!(egress.passes(&arp(kind, "0.0.0.0", own[0])), passes, "ARP probe for {}", own[0]);
         }
         let all_nodes = "ff02::1";
         assert_eq!(
-            out.passes(&neighbour("fe80::1", all_nodes, 136, own[1])),
+            egress.passes(&neighbour("fe80::1", all_nodes, 136, own[1])),
             passes,
             "advertises {}",
             own[1]
         );
-        assert_eq!(out.passes(&neighbour(own[1], all_nodes, 136, own[1])), passes, "advertises {}", own[1]);
+        assert_eq!(egress.passes(&neighbour(own[1], all_nodes, 136, own[1])), passes, "advertises {}", own[1]);
         assert_eq!(
-            out.passes(&neighbour("::", "ff02::1:ff00:2", 135, own[1])),
+            egress.passes(&neighbour("::", "ff02::1:ff00:2", 135, own[1])),
             passes,
-            "looks for {}",
+            "duplicate address detection for {}",
             own[1]
         );
-        // As any client of it does.
-        assert!(out.passes(&neighbour("fd00::9", "ff02::1:ff00:2", 135, own[1])), "asks for {}", own[1]);
+        // Ordinary address resolution, as any client performs it, always passes.
+        assert!(egress.passes(&neighbour("fd00::9", "ff02::1:ff00:2", 135, own[1])), "solicits {}", own[1]);
     }
 }
 
 #[test]
 fn what_the_owner_announces_is_learnt_by_those_whose_gate_is_closed() {
     let name = "what_the_owner_announces_is_learnt_by_those_whose_gate_is_closed";
-    let Some(inward) = loaded(name, Direction::In) else { return };
+    let Some(ingress) = loaded(name, Direction::In) else { return };
     for kind in [1, 2] {
-        assert!(inward.passes(&arp(kind, CLOSED[0], CLOSED[0])));
+        assert!(ingress.passes(&arp(kind, CLOSED[0], CLOSED[0])));
     }
-    assert!(inward.passes(&neighbour(CLOSED[1], "ff02::1", 136, CLOSED[1])));
-    assert!(inward.passes(&neighbour("fd00::9", "ff02::1:ff00:2", 135, CLOSED[1])), "the answer is dropped");
-    assert!(!inward.passes(&neighbour("fd00::9", CLOSED[1], 135, CLOSED[1])), "sent to it alone");
+    assert!(ingress.passes(&neighbour(CLOSED[1], "ff02::1", 136, CLOSED[1])));
+    assert!(ingress.passes(&neighbour("fd00::9", "ff02::1:ff00:2", 135, CLOSED[1])), "multicast solicitation");
+    assert!(!ingress.passes(&neighbour("fd00::9", CLOSED[1], 135, CLOSED[1])), "unicast solicitation");
 }
 
 #[test]
@@ -225,9 +225,9 @@ fn packets_that_are_cut_off_or_of_other_protocols_are_not_the_gates() {
         let name = "packets_that_are_cut_off_or_of_other_protocols_are_not_the_gates";
         let Some(program) = loaded(name, direction) else { return };
         let whole = ethernet(&[0x8100], 0x86dd, &ipv6(FREE[1], FREE[1], 58, &[136, 0, 0, 0]));
-        // The kernel runs nothing on less than the header of Ethernet.
+        // The kernel rejects test input that is shorter than an Ethernet header.
         for length in 14..whole.len() {
-            assert!(program.passes(&whole[..length]), "{length} bytes, going {direction:?}");
+            assert!(program.passes(&whole[..length]), "{length} bytes, {direction:?}");
         }
         assert!(program.passes(&ethernet(&[0x8100; 3], 0x0800, &ipv4(CLOSED[0], CLOSED[0]))), "three tags");
         assert!(program.passes(&ethernet(&[], 0x88cc, &[0; 60])), "LLDP");
