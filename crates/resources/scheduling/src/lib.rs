@@ -1,16 +1,17 @@
-//! Real-time scheduling of the threads for which a cluster cannot wait.
+//! Real-time scheduling for latency-critical threads.
 //!
-//! A daemon that gets no processor for a second loses its lease, and with it the services of its node. So the threads
-//! that carry heartbeats, consensus, leases and gates, and those of the monitors, run before everything ordinary.
+//! A daemon that gets no CPU time for a second loses its lease, and its node loses its services. The threads that
+//! handle heartbeats, consensus, leases and gates, and the threads of the resource monitors, therefore run under
+//! `SCHED_RR` and preempt all normal (`SCHED_OTHER`) threads.
 //!
-//! * Every thread of a runtime is real-time ([`make_real_time`] is its `on_thread_start`), so none of them waits for a
-//!   lock that an ordinary thread holds and gets no processor to release.
-//! * Work that takes long steps down for as long as it computes: [`run_ordinary`]. It must not hold a lock meanwhile
-//!   that a real-time thread takes.
-//! * Threads and programs that a real-time thread starts are ordinary: the kernel resets them. So agents and services
-//!   never run before others.
+//! * Every thread of a runtime is real-time ([`make_real_time`] is its `on_thread_start` hook). This avoids priority
+//!   inversion, where a real-time thread waits for a lock held by a normal thread that gets no CPU time.
+//! * Long computations run at normal priority through [`run_at_normal_priority`]. They must not hold a lock that a
+//!   real-time thread takes.
+//! * Threads and processes started by a real-time thread get normal priority (`SCHED_RESET_ON_FORK`), so agents and
+//!   services never inherit real-time priority.
 //!
-//! A kernel that refuses is no reason to stop: everything works as before, as long as the machine is not too busy.
+//! It is not fatal if the kernel denies real-time scheduling: everything still works unless the machine is overloaded.
 
 mod policy;
 
@@ -18,17 +19,17 @@ use policy::Policy;
 use std::io;
 use tokio::task::JoinHandle;
 
-/// Lets the calling thread run before all ordinary ones.
+/// Gives the calling thread real-time priority.
 ///
 /// # Errors
-/// The kernel's refusal: without `CAP_SYS_NICE`, or where the thread's cgroup has no real-time budget. The thread is as
-/// it was.
+/// Fails without `CAP_SYS_NICE`, or if the thread's cgroup has no real-time budget. The thread's policy is then
+/// unchanged.
 pub fn make_real_time() -> io::Result<()> {
     policy::set(Policy::RealTime)
 }
 
-/// Lets the calling thread run before all ordinary ones, and after those of [`make_real_time`]: for work that a cluster
-/// waits for, but not as urgently as for a heartbeat.
+/// Gives the calling thread a real-time priority lower than that of [`make_real_time`]. Intended for work that the
+/// cluster waits for, but that is less urgent than heartbeats.
 ///
 /// # Errors
 /// As [`make_real_time`].
@@ -36,18 +37,19 @@ pub fn make_below_real_time() -> io::Result<()> {
     policy::set(Policy::BelowRealTime)
 }
 
-/// Whether the calling thread runs before all ordinary ones.
+/// Whether the calling thread has a real-time priority.
 #[must_use]
 pub fn is_real_time() -> bool {
     policy::is_real_time()
 }
 
-/// Runs work that takes long beside the runtime, on a thread that is ordinary for as long as it lasts.
+/// Runs a long computation on a blocking thread, which has normal priority until the computation returns.
 pub fn run_ordinary<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     run_at(Policy::Ordinary, work)
 }
 
-/// Runs work beside the runtime that a cluster waits for, but not as urgently as for a heartbeat: a plan.
+/// Runs `work` on a blocking thread at the priority of [`make_low_real_time`], if the thread is real-time. Intended for
+/// work such as planning, which the cluster waits for but which is less urgent than heartbeats.
 pub fn run_below_real_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     run_at(Policy::BelowRealTime, work)
 }
@@ -59,7 +61,7 @@ fn run_at<T: Send + 'static>(policy: Policy, work: impl FnOnce() -> T + Send + '
     })
 }
 
-/// The calling thread has a lower priority until this is dropped, also by a panic.
+/// Lowers the priority of the calling thread, and restores it on drop, including during a panic.
 struct Lowered {
     was_real_time: bool,
 }
@@ -67,16 +69,16 @@ struct Lowered {
 impl Lowered {
     fn begin(policy: Policy) -> Self {
         let was_real_time = is_real_time();
-        // A thread may always step down.
-        let stepped_down = was_real_time && policy::set(policy).is_ok();
-        Self { was_real_time: stepped_down }
+        // Lowering the priority requires no privileges.
+        let is_lowered = was_real_time && policy::set(policy).is_ok();
+        Self { was_real_time: is_lowered }
     }
 }
 
 impl Drop for Lowered {
     fn drop(&mut self) {
         if self.was_real_time {
-            // Refused only if the process has lost the right meanwhile.
+            // Fails only if the process has lost the privilege in the meantime.
             let _ = make_real_time();
         }
     }
@@ -86,7 +88,7 @@ impl Drop for Lowered {
 mod tests {
     use super::*;
 
-    /// Whether the machine lets a thread be real-time at all.
+    /// Whether this process may use real-time scheduling.
     fn is_permitted() -> bool {
         std::thread::spawn(|| make_real_time().is_ok()).join().unwrap()
     }
@@ -96,7 +98,7 @@ mod tests {
         let (own, threads, program) = std::thread::spawn(|| {
             let _ = make_real_time();
             let thread = std::thread::spawn(is_real_time).join().unwrap();
-            // The 41st field is the scheduling policy; the name, the second, has no blank.
+            // Field 41 is the scheduling policy. Splitting at spaces is safe: the command name (field 2) has none.
             let stat = std::process::Command::new("cat").arg("/proc/self/stat").output().unwrap().stdout;
             let stat = String::from_utf8(stat).unwrap();
             (is_real_time(), thread, stat.split(' ').nth(40).unwrap().to_owned())
@@ -117,7 +119,7 @@ mod tests {
         let runtime = { runtime }.max_blocking_threads(1).on_thread_start(start).build().unwrap();
         let (work, failed, after) = runtime.block_on(async {
             let work = run_ordinary(is_real_time).await.unwrap();
-            let failed = run_ordinary(|| panic!("on purpose")).await.is_err();
+            let failed = run_ordinary(|| panic!("intentional panic")).await.is_err();
             (work, failed, tokio::task::spawn_blocking(is_real_time).await.unwrap())
         });
         assert!(!work && failed);

@@ -1,27 +1,28 @@
-//! The scheduling policy of the calling thread. By system calls, since some C libraries refuse to set one.
+//! The scheduling policy of the calling thread. Uses raw system calls, because some C libraries refuse to set it.
 
 #![allow(unsafe_code, reason = "no safe interface to sched_setscheduler exists")]
 
 use std::io;
 
-/// How a thread gets the processor.
+/// A scheduling policy and priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Policy {
-    /// Before every ordinary thread, in turn with others of its priority.
+    /// `SCHED_RR`: preempts normal threads, round-robin among threads of equal priority.
     RealTime,
-    /// Before every ordinary thread, and after those of [`Self::RealTime`].
+    /// `SCHED_RR` at half the priority of [`Self::RealTime`].
     BelowRealTime,
-    /// In fair shares.
+    /// `SCHED_OTHER`: the default time-sharing policy.
     Ordinary,
 }
 
-/// Of 1 to 99. Below 50, which the kernel's own interrupt threads have: they bring the packets that we wait for.
+/// Real-time priority (1 to 99). It is below the 50 of the kernel's interrupt threads, which deliver the packets that
+/// the daemon waits for.
 const PRIORITY: libc::c_int = 20;
 
-/// Threads and programs that this one starts are ordinary.
+/// Child threads and processes do not inherit the real-time policy.
 const RESET_ON_FORK: libc::c_int = 0x4000_0000;
 
-/// The calling thread, in the kernel's terms.
+/// PID 0 denotes the calling thread.
 const THIS_THREAD: libc::pid_t = 0;
 
 pub(crate) fn set(policy: Policy) -> io::Result<()> {
@@ -30,7 +31,7 @@ pub(crate) fn set(policy: Policy) -> io::Result<()> {
         Policy::BelowRealTime => (libc::SCHED_RR, PRIORITY / 2),
         Policy::Ordinary => (libc::SCHED_OTHER, 0),
     };
-    // SAFETY: the kernel reads one integer, the whole of `struct sched_param`, which lives until the call is over.
+    // SAFETY: the kernel reads a `struct sched_param`, which consists of one integer. `priority` outlives the call.
     let result = unsafe {
         libc::syscall(libc::SYS_sched_setscheduler, THIS_THREAD, policy | RESET_ON_FORK, &raw const priority)
     };
@@ -38,7 +39,7 @@ pub(crate) fn set(policy: Policy) -> io::Result<()> {
 }
 
 pub(crate) fn is_real_time() -> bool {
-    // SAFETY: reads nothing of ours.
+    // SAFETY: the call takes no pointers and accesses no memory of this process.
     let policy = unsafe { libc::syscall(libc::SYS_sched_getscheduler, THIS_THREAD) };
     policy & !i64::from(RESET_ON_FORK) == i64::from(libc::SCHED_RR)
 }
