@@ -2,7 +2,7 @@
 
 use crate::Outlet;
 
-/// Agents for a management controller inside the node, which loses power together with the node.
+/// Agents for a baseboard management controller (BMC), which loses power together with its node.
 const ONBOARD_CONTROLLERS: [&str; 22] = [
     "fence_alom",
     "fence_amt",
@@ -28,8 +28,8 @@ const ONBOARD_CONTROLLERS: [&str; 22] = [
     "fence_rsb",
 ];
 
-/// Agents that leave the node running. Their metadata shows that too, but a failed query for it must not turn them into
-/// power switches.
+/// Storage fencing agents, which leave the node running. Their metadata also shows this, but a failed metadata query
+/// must not cause them to be treated as power switches.
 const STORAGE_FENCES: [&str; 6] =
     ["fence_brocade", "fence_cisco_mds", "fence_ifmib", "fence_mpath", "fence_sanbox2", "fence_scsi"];
 
@@ -57,14 +57,14 @@ pub(crate) fn check_ends_node(outlet: &Outlet) -> Result<(), String> {
         ["1", "yes", "on", "true"].iter().any(|word| value.eq_ignore_ascii_case(word))
     };
     let problem = if agent == "fence_ack_manual" {
-        "nothing is switched off; use `steadfast node confirm-down`"
+        "the agent does not power off the node; use `steadfast node confirm-down`"
     } else if agent.starts_with("fence_heuristics_") {
-        "it only tests a condition and switches nothing off; remove it"
+        "the agent only tests a condition and does not power off the node; remove it"
     } else if SECURITY_GROUP_FENCES.contains(&agent) && !is_enabled("onfence_poweroff") {
-        "it only blocks the network and leaves the node running; use fence_aws, or add onfence_poweroff=true"
+        "the agent only blocks the network and leaves the node running; use fence_aws, or add onfence_poweroff=true"
     } else if agent == "fence_azure_arm" && outlet.option("network_fencing").is_some() {
         // The agent only tests whether the option is present, whatever its value.
-        "with `network-fencing` it reports success before the node is off; remove that line"
+        "with `network-fencing`, the agent reports success before the node is off; remove that line"
     } else {
         return Ok(());
     };

@@ -1,4 +1,4 @@
-//! The file of a fence device: who may read it, and its lines.
+//! Reads a fence device file: checks its ownership and permissions, and parses its options.
 
 use crate::{Device, FenceError, Outlet, POWER_TIMEOUT, agents};
 use rustix::process::geteuid;
@@ -10,41 +10,42 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// The longest file that is read, in bytes.
+/// Maximum number of bytes read from the file.
 const FILE_MAX: u64 = 16 << 10;
 
-pub(crate) fn read(path: &Path, folder: &Path) -> Result<Device, FenceError> {
-    let wrong = |problem: String| FenceError::File { path: path.to_owned(), problem };
-    let unreadable = |error: std::io::Error| wrong(format!("it cannot be read: {error}"));
+pub(crate) fn read(path: &Path, agent_dir: &Path) -> Result<Device, FenceError> {
+    let file_error = |problem: String| FenceError::File { path: path.to_owned(), problem };
+    let read_error = |error: std::io::Error| file_error(format!("could not read the file: {error}"));
     let file = File::open(path).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => wrong(MISSING.to_owned()),
-        _ => unreadable(error),
+        ErrorKind::NotFound => file_error(MISSING.to_owned()),
+        _ => read_error(error),
     })?;
-    let metadata = file.metadata().map_err(unreadable)?;
+    let metadata = file.metadata().map_err(read_error)?;
     if metadata.mode() & 0o077 != 0 || metadata.uid() != geteuid().as_raw() {
-        return Err(wrong(
-            "others could read its passwords; run `chown root` and `chmod 600` on it".to_owned(),
+        return Err(file_error(
+            "other users may be able to read the passwords in this file; run `chown root` and `chmod 600` on it"
+                .to_owned(),
         ));
     }
     let mut text = String::new();
-    file.take(FILE_MAX).read_to_string(&mut text).map_err(unreadable)?;
-    Ok(Device { modified: metadata.modified().ok(), ..parse(&text, folder).map_err(wrong)? })
+    file.take(FILE_MAX).read_to_string(&mut text).map_err(read_error)?;
+    Ok(Device { modified: metadata.modified().ok(), ..parse(&text, agent_dir).map_err(file_error)? })
 }
 
-pub(crate) fn parse(text: &str, folder: &Path) -> Result<Device, String> {
+pub(crate) fn parse(text: &str, agent_dir: &Path) -> Result<Device, String> {
     let mut outlets: Vec<Outlet> = Vec::new();
     let mut stays_off = false;
-    // Windows' editors begin a file with a mark.
+    // Windows editors may start a file with a byte order mark.
     let text = text.trim_start_matches('\u{feff}');
     let lines = (1..).zip(text.lines().map(str::trim));
     for (line_number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
-        // The line may be a password, and is not repeated.
+        // The line may contain a password, so the error must not quote it.
         let Some((name, value)) = line.split_once('=') else {
-            return Err(format!("line {line_number} is no option; expected name=value"));
+            return Err(format!("line {line_number} is not a valid option; expected name=value"));
         };
         match (name.trim(), outlets.last_mut()) {
             ("agent", _) => outlets.push(new_outlet(value.trim())?),
-            ("action", _) => return Err("`action` is chosen by the cluster; remove that line".to_owned()),
+            ("action", _) => return Err("`action` is set by the cluster; remove that line".to_owned()),
             ("pcmk_off_timeout", Some(outlet)) => {
                 outlet.off_limit =
                     Duration::from_secs(number(name, value.trim_end_matches('s'), 1..=3600)?.into());
@@ -54,13 +55,14 @@ pub(crate) fn parse(text: &str, folder: &Path) -> Result<Device, String> {
                 stays_off = match value.trim() {
                     "off" => true,
                     "reboot" => false,
-                    _ => return Err("`pcmk_reboot_action` takes `reboot` or `off`".to_owned()),
+                    _ => return Err("`pcmk_reboot_action` must be `reboot` or `off`".to_owned()),
                 };
             }
-            // Agents know no spaces around the sign; without one before it, one behind it belongs to the value.
-            (known, Some(outlet)) => {
-                let value = if known == name { value } else { value.trim_start() };
-                outlet.options.push_str(&format!("{known}={value}\n"));
+            // Agents do not accept spaces around `=`. A space after `=` is part of the value, unless there is also
+            // one before it.
+            (option, Some(outlet)) => {
+                let value = if option == name { value } else { value.trim_start() };
+                outlet.options.push_str(&format!("{option}={value}\n"));
             }
             (_, None) => return Err(NO_AGENT.to_owned()),
         }
@@ -69,19 +71,19 @@ pub(crate) fn parse(text: &str, folder: &Path) -> Result<Device, String> {
         return Err(NO_AGENT.to_owned());
     }
     outlets.iter().try_for_each(agents::check_ends_node)?;
-    Ok(Device { folder: folder.to_owned(), outlets, stays_off, modified: None })
+    Ok(Device { folder: agent_dir.to_owned(), outlets, stays_off, modified: None })
 }
 
 const MISSING: &str =
-    "there is no such file on this node; every node needs it, except the one that the device switches off";
+    "the file does not exist on this node; it is required on every node except the one that the device fences";
 
-const NO_AGENT: &str = "its first line names no agent; begin it with a line such as agent=fence_ipmilan";
+const NO_AGENT: &str = "the first option must name the fence agent, for example agent=fence_ipmilan";
 
-/// An outlet with default settings, if `agent` is the name of a fence agent.
+/// Creates an outlet with default settings. Fails unless `agent` is a valid fence agent name.
 fn new_outlet(agent: &str) -> Result<Outlet, String> {
     let is_plain = agent.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     if !agent.starts_with("fence_") || !is_plain {
-        return Err(format!("`{agent}` is no fence agent; their names begin with fence_"));
+        return Err(format!("`{agent}` is not a fence agent; the name of a fence agent starts with fence_"));
     }
     let (agent, options, metadata) = (agent.to_owned(), String::new(), OnceCell::new());
     Ok(Outlet { agent, options, off_limit: POWER_TIMEOUT, off_retries: 0, metadata })
@@ -90,5 +92,5 @@ fn new_outlet(agent: &str) -> Result<Outlet, String> {
 fn number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
     let number = value.trim().parse().ok().filter(|number| range.contains(number));
     number
-        .ok_or_else(|| format!("`{}` takes a number from {} to {}", name.trim(), range.start(), range.end()))
+        .ok_or_else(|| format!("`{}` must be a number from {} to {}", name.trim(), range.start(), range.end()))
 }

@@ -1,11 +1,12 @@
-//! Fence devices, through the fence agents that Debian and others package for Pacemaker, unmodified.
+//! Fence devices, driven by the unmodified fence agents that Debian and other distributions package for Pacemaker.
 //!
-//! A device is a file on the nodes that names the agent and its options, a `name=value` on each line, as the agent reads
-//! them from its standard input. It holds passwords, so nobody but its owner may read it. Each line `agent=` begins another
-//! outlet of the same node: a machine with two power supplies is off only when both are.
+//! A device is defined by a file on the nodes that names the agent and its options, one `name=value` per line, in the
+//! format that the agent reads from standard input. The file contains passwords, so it must be accessible only to its
+//! owner. Each `agent=` line starts another outlet of the same node: a machine with two power supplies is off only
+//! when both outlets are off.
 //!
-//! A node counts as fenced only if the agents have switched it off and then say that it is off. Everything else, a time-out
-//! too, is no answer.
+//! A node counts as fenced only if the agents powered it off and then report that it is off. Any other result,
+//! including a timeout, leaves its state unknown.
 
 mod agents;
 mod file;
@@ -19,7 +20,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::OnceCell;
 
-/// The folder of the agents.
+/// Directory that contains the fence agents.
 const AGENTS: &str = "/usr/sbin";
 
 /// Default timeout of `off`, `on` and `reboot`: some devices wait until a machine has shut down.
@@ -31,42 +32,42 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// [`Device::timeout`] of a device with one outlet and default settings.
 pub const DEFAULT_TIMEOUT: Duration = POWER_TIMEOUT.saturating_add(QUERY_TIMEOUT);
 
-/// The options with which a file keeps an agent's own timeouts in force.
+/// If the device file sets one of these options, the agent's own timeouts stay enabled.
 const TIMEOUT_OPTIONS: [&str; 4] = ["disable_timeout", "login_timeout", "power_timeout", "shell_timeout"];
 
-/// The reasons for which a device is of no use now.
+/// An error in the configuration or operation of a fence device.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FenceError {
-    /// Its file.
+    /// The device file is missing, unreadable, insecure or invalid.
     #[error("{}: {problem}", path.display())]
     File {
-        /// The file.
+        /// Path of the device file.
         path: PathBuf,
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         problem: String,
     },
-    /// The agent has failed.
+    /// The fence agent failed.
     #[error("`{agent}` with action `{action}` {problem}")]
     Agent {
-        /// The agent.
+        /// Name of the agent.
         agent: String,
-        /// What it was asked for.
+        /// The requested action.
         action: &'static str,
-        /// What became of it.
+        /// The outcome, phrased as a predicate, such as "timed out".
         problem: String,
     },
 }
 
-/// Whether a node has power.
+/// The power state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Power {
-    /// It has.
+    /// The node is powered on.
     On,
-    /// It has none.
+    /// The node is powered off.
     Off,
 }
 
-/// A device that can switch one node off.
+/// A fence device that can power off one node.
 #[derive(Debug, Clone)]
 pub struct Device {
     folder: PathBuf,
@@ -78,42 +79,42 @@ pub struct Device {
     modified: Option<SystemTime>,
 }
 
-/// One outlet of a device, or a controller.
+/// One power outlet or management controller of a device.
 #[derive(Debug, Clone)]
 struct Outlet {
     agent: String,
-    /// One on each line.
+    /// The agent's options, one `name=value` per line.
     options: String,
-    /// How long one `off` or `on` may take, with the agent's own `delay`.
+    /// Timeout of one `off`, `on` or `reboot` action, including the agent's own `delay`.
     off_limit: Duration,
-    /// How often a failed `off` is repeated at once.
+    /// Number of immediate retries after a failed `off` or `reboot`.
     off_retries: u32,
     metadata: OnceCell<Option<Metadata>>,
 }
 
 impl Device {
-    /// Reads the file of a device on a blocking thread, so that a slow disk delays no heartbeat.
+    /// Reads a device file on a blocking thread, so that a slow disk does not delay heartbeats.
     ///
     /// # Errors
-    /// [`FenceError::File`].
+    /// [`FenceError::File`] if the file is missing, unreadable, insecure or invalid.
     pub async fn read(path: &Path) -> Result<Self, FenceError> {
         let owned = path.to_owned();
         let read = tokio::task::spawn_blocking(move || file::read(&owned, Path::new(AGENTS))).await;
         read.map_err(|error| FenceError::File { path: path.to_owned(), problem: error.to_string() })?
     }
 
-    /// Parses the text of a device's file.
+    /// Parses the contents of a device file.
     ///
     /// # Errors
-    /// The reason, without any value of the file.
+    /// A description of the problem. It never quotes an agent's option values, which may be passwords.
     pub fn parse(text: &str) -> Result<Self, String> {
         file::parse(text, Path::new(AGENTS))
     }
 
-    /// Ends everything that runs on the node. [`Self::restore_power`] then lets it boot.
+    /// Fences the node by powering it off or resetting it. Call [`Self::restore_power`] afterwards to let it boot.
     ///
     /// # Errors
-    /// [`FenceError::Agent`].
+    /// [`FenceError::Agent`] if the fence was not confirmed.
     pub async fn fence(&self) -> Result<(), FenceError> {
         match self.resetting_outlet() {
             // `sbd` returns after the node must have reset. The node may have booted and cleared its slot by then, so
@@ -126,7 +127,7 @@ impl Device {
     /// Lets the node boot after [`Self::fence`], unless it [stays off](Self::stays_off) or was reset.
     ///
     /// # Errors
-    /// [`FenceError::Agent`].
+    /// [`FenceError::Agent`] if an `on` action fails.
     pub async fn restore_power(&self) -> Result<(), FenceError> {
         if self.stays_off() || self.resetting_outlet().is_some() {
             return Ok(());
@@ -140,7 +141,8 @@ impl Device {
         self.stays_off || self.outlets.iter().any(|outlet| agents::cannot_power_on(&outlet.agent))
     }
 
-    /// `fence_sbd` cannot power a node on: after `off`, its `on` only clears the message slot.
+    /// The outlet to reset instead of powering it off. `fence_sbd` cannot power a node on: after `off`, its `on` only
+    /// clears the message slot.
     fn resetting_outlet(&self) -> Option<&Outlet> {
         match self.outlets.as_slice() {
             [outlet] if self.needs_sbd() && !self.stays_off => Some(outlet),
@@ -153,9 +155,9 @@ impl Device {
     pub fn timeout(&self) -> Duration {
         // After a failure, a device with several outlets switches each of them on again.
         let rollbacks = u32::from(self.outlets.len() > 1);
-        let of_outlet =
+        let outlet_timeout =
             |outlet: &Outlet| outlet.off_limit * (1 + outlet.off_retries + rollbacks) + QUERY_TIMEOUT;
-        self.outlets.iter().map(of_outlet).sum()
+        self.outlets.iter().map(outlet_timeout).sum()
     }
 
     /// The modification time of the device's file.
@@ -164,14 +166,14 @@ impl Device {
         self.modified
     }
 
-    /// Switches the node off. Good only if every outlet then says that it is off.
+    /// Powers off the node. Succeeds only if every outlet then reports that it is off.
     ///
     /// # Errors
-    /// [`FenceError::Agent`].
+    /// [`FenceError::Agent`] if an action fails or an outlet is still on.
     pub async fn switch_off(&self) -> Result<(), FenceError> {
         let switched = self.switch_all_off().await;
         if switched.is_err() && self.outlets.len() > 1 && !self.needs_unfencing().await {
-            // The node runs on, and must not be left with one power supply.
+            // The node may still be running, and must not be left on a single power supply.
             let _ = self.switch_on().await;
         }
         switched
@@ -183,7 +185,7 @@ impl Device {
         }
         for outlet in &self.outlets {
             if self.power_of(outlet).await? == Power::On {
-                return Err(outlet.failed("status", "says that the node is still on".to_owned()));
+                return Err(outlet.failed("status", "reports that the node is still on".to_owned()));
             }
         }
         Ok(())
@@ -197,10 +199,10 @@ impl Device {
         Ok(())
     }
 
-    /// Switches the node on.
+    /// Powers on the node. Tries every outlet, even if one fails.
     ///
     /// # Errors
-    /// [`FenceError::Agent`].
+    /// The first [`FenceError::Agent`].
     pub async fn switch_on(&self) -> Result<(), FenceError> {
         let mut result = Ok(());
         for outlet in &self.outlets {
@@ -209,32 +211,32 @@ impl Device {
         result
     }
 
-    /// Compares the options with the metadata of their agents.
+    /// Validates the options against the metadata of their agents.
     ///
     /// # Errors
     /// [`FenceError::Agent`], with the first option or action that an agent lacks.
     pub async fn check_options(&self) -> Result<(), FenceError> {
         for outlet in &self.outlets {
             let metadata = self.metadata(outlet).await;
-            if let Some(problem) = metadata.and_then(|it| it.objection(&outlet.agent, &outlet.options)) {
+            if let Some(problem) = metadata.and_then(|metadata| metadata.objection(&outlet.agent, &outlet.options)) {
                 return Err(outlet.failed("metadata", problem));
             }
         }
         Ok(())
     }
 
-    /// Whether it only cuts the node off from its storage. The node runs on then, and has to unfence itself.
+    /// Whether the device only cuts the node off from its storage. The node then keeps running and must unfence itself.
     pub async fn needs_unfencing(&self) -> bool {
         for outlet in &self.outlets {
             let is_known = agents::fences_storage(&outlet.agent);
-            if is_known || self.metadata(outlet).await.is_some_and(|it| it.needs_unfencing) {
+            if is_known || self.metadata(outlet).await.is_some_and(|metadata| metadata.needs_unfencing) {
                 return true;
             }
         }
         false
     }
 
-    /// Whether it works only while `sbd` runs on the node.
+    /// Whether the device works only while `sbd` runs on the node.
     #[must_use]
     pub fn needs_sbd(&self) -> bool {
         self.outlets.iter().any(|outlet| outlet.agent == "fence_sbd")
@@ -244,20 +246,20 @@ impl Device {
         outlet.metadata.get_or_init(|| self.load_metadata(outlet)).await.as_ref()
     }
 
-    /// An agent is queried once for each version of its file, so that a fence does not wait for the response.
+    /// Caches the metadata by the agent's path and modification time, so that a fence does not wait for the query.
     async fn load_metadata(&self, outlet: &Outlet) -> Option<Metadata> {
         static KNOWN: Mutex<BTreeMap<(PathBuf, SystemTime), Option<Metadata>>> = Mutex::new(BTreeMap::new());
-        let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
         let program = self.folder.join(&outlet.agent);
         let version = (program.clone(), tokio::fs::metadata(&program).await.ok()?.modified().ok()?);
-        if let Some(metadata) = known().get(&version) {
+        if let Some(metadata) = cache().get(&version) {
             return metadata.clone();
         }
         let mut job = self.job(outlet, "action=metadata\n".to_owned());
         (job.errors_apart, job.output_max) = (true, 256 << 10);
         let ended =
-            process::run(&job, QUERY_TIMEOUT).await.ok().filter(|it| matches!(it.how, RunEnd::Exited(0)))?;
-        known().entry(version).or_insert(Metadata::parse(&ended.output)).clone()
+            process::run(&job, QUERY_TIMEOUT).await.ok().filter(|ended| matches!(ended.how, RunEnd::Exited(0)))?;
+        cache().entry(version).or_insert(Metadata::parse(&ended.output)).clone()
     }
 
     fn job(&self, outlet: &Outlet, input: String) -> Job {
@@ -266,10 +268,10 @@ impl Device {
         job
     }
 
-    /// Asks whether the node has power, from any outlet. All of them have to answer.
+    /// Queries the power state. The node is on if any outlet is on. Every outlet must respond.
     ///
     /// # Errors
-    /// [`FenceError::Agent`].
+    /// [`FenceError::Agent`] if a `status` action fails.
     pub async fn power(&self) -> Result<Power, FenceError> {
         let mut power = Power::Off;
         for outlet in &self.outlets {
@@ -280,13 +282,13 @@ impl Device {
         Ok(power)
     }
 
-    /// The agent's name.
+    /// The name of the first outlet's agent.
     #[must_use]
     pub fn agent(&self) -> &str {
         self.outlets.first().map_or("", |outlet| &outlet.agent)
     }
 
-    /// Whether it is of no use when the node itself has lost its power.
+    /// Whether the device loses power together with the node, and so cannot fence a node that has lost power.
     #[must_use]
     pub fn shares_power(&self) -> bool {
         self.outlets.iter().any(|outlet| agents::shares_power(&outlet.agent))
@@ -309,11 +311,11 @@ impl Device {
         }
     }
 
-    async fn run(&self, outlet: &Outlet, action: &'static str, limit: Duration) -> Result<Ended, FenceError> {
+    async fn run(&self, outlet: &Outlet, action: &'static str, timeout: Duration) -> Result<Ended, FenceError> {
         let mut input = outlet.options.clone();
-        // Agents give up after their own 20 s unless Pacemaker runs them. `limit` takes the place of that timeout.
+        // Agents time out after 20 s unless Pacemaker runs them. `timeout` replaces that limit.
         let sets_timeout = TIMEOUT_OPTIONS.iter().any(|name| outlet.option(name).is_some());
-        if !sets_timeout && self.metadata(outlet).await.is_some_and(|it| it.has_option("disable_timeout")) {
+        if !sets_timeout && self.metadata(outlet).await.is_some_and(|metadata| metadata.has_option("disable_timeout")) {
             input.push_str("disable_timeout=true\n");
         }
         if action == "reboot" {
@@ -321,20 +323,20 @@ impl Device {
             input.push_str("method=cycle\n");
         }
         let job = self.job(outlet, format!("{input}action={action}\n"));
-        let ended = process::run(&job, limit).await;
-        ended.map_err(|error| outlet.failed(action, format!("was not run: {error}")))
+        let ended = process::run(&job, timeout).await;
+        ended.map_err(|error| outlet.failed(action, format!("could not be started: {error}")))
     }
 }
 
 impl Outlet {
-    /// The value of an option, given with `_`. Agents accept `-` too, and use the last line that sets it.
+    /// The value of the option `name`, spelled with `_`. Agents also accept `-`, and the last occurrence wins.
     fn option(&self, name: &str) -> Option<&str> {
         let mut options = self.options.lines().rev().filter_map(|line| line.split_once('='));
         options.find(|(given, _)| given.replace('-', "_") == name).map(|(_, value)| value)
     }
 
     fn failed(&self, action: &'static str, mut problem: String) -> FenceError {
-        // Agents repeat lines of their input in their messages.
+        // Agents echo lines of their input in error messages, so secrets are redacted.
         for (name, value) in self.options.lines().filter_map(|line| line.split_once('=')) {
             if ["pas", "secret", "token"].iter().any(|word| name.contains(word)) && value.len() > 3 {
                 problem = problem.replace(value, "***");
@@ -346,7 +348,7 @@ impl Outlet {
 
 fn outcome(ended: &Ended) -> String {
     let how = match ended.how {
-        RunEnd::Exited(code) => format!("exited with {code}"),
+        RunEnd::Exited(code) => format!("exited with code {code}"),
         RunEnd::Signalled(signal) => format!("was killed by signal {signal}"),
         RunEnd::TimedOut => "timed out".to_owned(),
     };

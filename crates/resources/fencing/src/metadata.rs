@@ -1,25 +1,25 @@
-//! The metadata of a fence agent: its options, its actions, and whether a node has to be unfenced after it.
+//! The metadata of a fence agent: its options, its actions, and whether a fenced node must be unfenced.
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 use std::collections::BTreeSet;
 
-/// An agent's description of itself.
+/// The parsed output of an agent's `metadata` action.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metadata {
-    /// With `_` for `-`, as agents compare them.
+    /// Option names with `-` normalized to `_`, as agents compare them.
     options: BTreeSet<String>,
     has_status: bool,
-    /// The agent cuts a node off from its storage, and `on` lets it in again.
+    /// The agent cuts a node off from its storage, and `on` restores access.
     pub(crate) needs_unfencing: bool,
 }
 
 fn attribute(element: &BytesStart<'_>, name: &str) -> String {
-    element.try_get_attribute(name).ok().flatten().map(|it| it.value.to_string()).unwrap_or_default()
+    element.try_get_attribute(name).ok().flatten().map(|found| found.value.to_string()).unwrap_or_default()
 }
 
 impl Metadata {
-    /// None if the text describes no option: a script of one's own need not have metadata.
+    /// Returns `None` if the XML is malformed or declares no options. A custom script need not provide metadata.
     pub(crate) fn parse(xml: &str) -> Option<Self> {
         let (mut reader, mut metadata) = (Reader::from_str(xml), Self::default());
         loop {
@@ -38,7 +38,7 @@ impl Metadata {
             ("action", "status") => self.has_status = true,
             ("action", "on") => {
                 self.needs_unfencing =
-                    ["automatic", "on_target"].iter().any(|it| attribute(element, it) == "1");
+                    ["automatic", "on_target"].iter().any(|flag| attribute(element, flag) == "1");
             }
             _ => {}
         }
@@ -48,16 +48,16 @@ impl Metadata {
         self.options.contains(&name.replace('-', "_"))
     }
 
-    /// The reason for which the agent cannot work as intended with these `name=value` lines. Agents ignore an option that
-    /// they do not know, so a misspelt one would go unnoticed.
+    /// Returns the reason why the agent cannot work as intended with these `name=value` lines, if there is one. Agents
+    /// ignore unknown options, so a misspelled option would otherwise go unnoticed.
     pub(crate) fn objection(&self, agent: &str, options: &str) -> Option<String> {
         if !self.has_status {
             return Some(
-                "lists no action `status`, so no fence could be confirmed; use another agent".to_owned(),
+                "does not list the action `status`, which is required to confirm a fence; use another agent".to_owned(),
             );
         }
         let mut names = options.lines().filter_map(|line| Some(line.split_once('=')?.0));
         let unknown = names.find(|name| *name != "nodename" && !self.has_option(name))?;
-        Some(format!("lists no option `{unknown}`; `man {agent}` has its options"))
+        Some(format!("does not list the option `{unknown}`; see `man {agent}` for the valid options"))
     }
 }

@@ -1,4 +1,4 @@
-//! Devices with scripts as agents, and with the agents of Debian.
+//! Tests of fence devices, with shell scripts as agents and with Debian's fence agents.
 
 // needs-packages: fence-agents
 
@@ -6,62 +6,63 @@ use super::*;
 use crate::file::parse;
 use std::os::unix::fs::PermissionsExt as _;
 
-/// A device whose agent is this script; `$action` is what it is asked for, `$state` a file of its own.
-fn device(folder: &Path, script: &str) -> Device {
+/// Creates a device whose agent is `script`. In the script, `$action` is the requested action and `$state` is the path
+/// of a scratch file.
+fn device(dir: &Path, script: &str) -> Device {
     let write = |name: &str, text: String, mode| {
-        let path = folder.join(name);
+        let path = dir.join(name);
         std::fs::write(&path, text).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
         path
     };
-    let state = folder.join("state");
+    let state = dir.join("state");
     let read = "while read -r line; do case $line in action=*) action=${line#action=};; plug=*) plug=${line#plug=};; esac; done";
     write("fence_test", format!("#!/bin/sh\nstate={}\n{read}\n{script}\n", state.display()), 0o700);
     let file = write("n1", "# the plug of n1\nagent=fence_test\nplug=7\npassword=a b\n".to_owned(), 0o600);
-    file::read(&file, folder).unwrap()
+    file::read(&file, dir).unwrap()
 }
 
 #[tokio::test]
 async fn a_node_is_fenced_once_it_was_switched_off_and_is_off() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let honest =
         "echo $plug:$action >>$state; case $action in status) grep -q 7:off $state && exit 2;; esac; exit 0";
-    let device = device(folder.path(), honest);
+    let device = device(dir.path(), honest);
     assert_eq!(device.power().await, Ok(Power::On));
     device.switch_off().await.unwrap();
     assert_eq!(device.power().await, Ok(Power::Off));
     device.switch_on().await.unwrap();
-    let asked = std::fs::read_to_string(folder.path().join("state")).unwrap();
-    assert_eq!(asked, ":metadata\n7:status\n7:off\n7:status\n7:status\n7:on\n");
+    let actions = std::fs::read_to_string(dir.path().join("state")).unwrap();
+    assert_eq!(actions, ":metadata\n7:status\n7:off\n7:status\n7:status\n7:on\n");
 }
 
 #[tokio::test]
 async fn a_machine_with_two_power_supplies_is_off_when_both_are() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     // Outlet 8 stays on.
     let script = "case $action in off) [ $plug = 8 ] || touch $state$plug;; on) rm -f $state$plug;; \
                       status) [ -e $state$plug ] && exit 2;; esac; exit 0";
-    let one = device(folder.path(), script);
+    let first_outlet = device(dir.path(), script);
     let text = "agent=fence_test\nplug=7\nagent=fence_test\nplug=8\n";
-    let both = parse(text, folder.path()).unwrap();
+    let both = parse(text, dir.path()).unwrap();
     assert!(both.switch_off().await.unwrap_err().to_string().contains("still on"));
     assert_eq!(both.power().await, Ok(Power::On));
-    assert_eq!(one.power().await, Ok(Power::On), "the node is left with one supply");
+    assert_eq!(first_outlet.power().await, Ok(Power::On), "the node must not be left on one power supply");
     assert!(!both.shares_power());
-    assert!(parse("agent=fence_ipmilan", folder.path()).unwrap().shares_power());
+    assert!(parse("agent=fence_ipmilan", dir.path()).unwrap().shares_power());
 }
 
 #[tokio::test]
 async fn an_agent_that_lies_fails_or_says_nothing_useful_has_fenced_nobody() {
-    for (script, why) in [
-        ("exit 0", "says that the node is still on"),
-        ("[ $action = status ] && exit 2; echo no route >&2; exit 1", "`off` exited with 1: no route"),
-        ("[ $action = off ] && exit 0; echo garbage; exit 7", "`status` exited with 7: garbage"),
+    for (script, expected) in [
+        ("exit 0", "reports that the node is still on"),
+        ("[ $action = status ] && exit 2; echo no route >&2; exit 1", "`off` exited with code 1: no route"),
+        ("[ $action = off ] && exit 0; echo garbage; exit 7", "`status` exited with code 7: garbage"),
         ("kill -9 $$", "was killed by signal 9"),
     ] {
-        let folder = tempfile::tempdir().unwrap();
-        let error = device(folder.path(), script).switch_off().await.unwrap_err().to_string();
-        assert!(error.contains(why), "{script}: {error}");
+        let dir = tempfile::tempdir().unwrap();
+        let error = device(dir.path(), script).switch_off().await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{script}: {error}");
     }
 }
 
@@ -73,31 +74,31 @@ fn files_are_read_as_people_save_them() {
 
 #[test]
 fn a_file_that_cannot_be_used_says_why() {
-    let why = |text: &str| parse(text, Path::new("/")).unwrap_err();
-    assert!(why("ip=10.0.0.1").contains("agent=fence_ipmilan"));
-    assert!(why("agent=reboot").contains("no fence agent"));
-    assert!(why("agent=fence_x/../../bin/sh").contains("no fence agent"));
-    assert!(why("agent=fence_ack_manual").contains("confirm-down"));
-    assert!(why("agent=fence_test\naction=off").contains("remove that line"));
-    assert!(why("agent=fence_test\nsecret word").contains("line 2 is no option"));
-    assert!(why("agent=fence_test\npcmk_off_retries=many").contains("from 0 to 10"));
-    assert!(why("agent=fence_test\npcmk_reboot_action=cycle").contains("`reboot` or `off`"));
-    let folder = tempfile::tempdir().unwrap();
-    let open = folder.path().join("open");
+    let error_of = |text: &str| parse(text, Path::new("/")).unwrap_err();
+    assert!(error_of("ip=10.0.0.1").contains("agent=fence_ipmilan"));
+    assert!(error_of("agent=reboot").contains("is not a fence agent"));
+    assert!(error_of("agent=fence_x/../../bin/sh").contains("is not a fence agent"));
+    assert!(error_of("agent=fence_ack_manual").contains("confirm-down"));
+    assert!(error_of("agent=fence_test\naction=off").contains("remove that line"));
+    assert!(error_of("agent=fence_test\nsecret word").contains("line 2 is not a valid option"));
+    assert!(error_of("agent=fence_test\npcmk_off_retries=many").contains("from 0 to 10"));
+    assert!(error_of("agent=fence_test\npcmk_reboot_action=cycle").contains("`reboot` or `off`"));
+    let dir = tempfile::tempdir().unwrap();
+    let open = dir.path().join("open");
     std::fs::write(&open, "agent=fence_test\n").unwrap();
     std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o644)).unwrap();
-    let why = |path: &Path| file::read(path, Path::new("/")).unwrap_err().to_string();
-    assert!(why(&open).contains("chmod 600"));
-    assert!(why(&folder.path().join("none")).contains("no such file on this node"));
+    let error_of = |path: &Path| file::read(path, Path::new("/")).unwrap_err().to_string();
+    assert!(error_of(&open).contains("chmod 600"));
+    assert!(error_of(&dir.path().join("none")).contains("does not exist on this node"));
 }
 
 #[tokio::test]
 async fn an_agent_that_hangs_is_ended_and_tried_again() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let script = "case $action in off) [ -e $state$plug ] || { touch $state$plug; sleep 600; };; status) exit 2;; esac";
-    device(folder.path(), script);
+    device(dir.path(), script);
     let with = |lines: &str| {
-        parse(&format!("agent=fence_test\npcmk_off_timeout=1s\n{lines}"), folder.path()).unwrap()
+        parse(&format!("agent=fence_test\npcmk_off_timeout=1s\n{lines}"), dir.path()).unwrap()
     };
     let (once, repeated) = (with("plug=1"), with("plug=2\npcmk_off_retries=10"));
     let (once, repeated) = tokio::join!(once.switch_off(), repeated.switch_off());
@@ -107,9 +108,9 @@ async fn an_agent_that_hangs_is_ended_and_tried_again() {
 
 #[tokio::test]
 async fn a_password_that_an_agent_prints_is_not_passed_on() {
-    let folder = tempfile::tempdir().unwrap();
-    device(folder.path(), "echo login with sesame failed; exit 1");
-    let error = parse("agent=fence_test\npassword=sesame", folder.path()).unwrap().power().await.unwrap_err();
+    let dir = tempfile::tempdir().unwrap();
+    device(dir.path(), "echo login with sesame failed; exit 1");
+    let error = parse("agent=fence_test\npassword=sesame", dir.path()).unwrap().power().await.unwrap_err();
     assert!(error.to_string().ends_with("login with *** failed"), "{error}");
 }
 
@@ -118,8 +119,8 @@ async fn the_agents_of_debian_work_unmodified_and_their_metadata_is_used() {
     if !Path::new("/usr/sbin/fence_dummy").exists() {
         return lab::machine_lacks("the_agents_of_debian_work_unmodified", "fence-agents");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let text = format!("agent=fence_dummy\nstatus-file={}/plug\ndelay=0", folder.path().display());
+    let dir = tempfile::tempdir().unwrap();
+    let text = format!("agent=fence_dummy\nstatus-file={}/plug\ndelay=0", dir.path().display());
     let dummy = Device::parse(&text).unwrap();
     dummy.check_options().await.unwrap();
     dummy.switch_on().await.unwrap();
@@ -127,41 +128,41 @@ async fn the_agents_of_debian_work_unmodified_and_their_metadata_is_used() {
     dummy.switch_off().await.unwrap();
     assert!(!dummy.needs_unfencing().await);
     assert!(Device::parse("agent=fence_brocade").unwrap().needs_unfencing().await);
-    for (text, why) in [
-        ("agent=fence_ipmilan\nlanpuls=1", "no option `lanpuls`"),
-        ("agent=fence_kdump", "no action `status`"),
+    for (text, expected) in [
+        ("agent=fence_ipmilan\nlanpuls=1", "does not list the option `lanpuls`"),
+        ("agent=fence_kdump", "does not list the action `status`"),
     ] {
         let error = Device::parse(text).unwrap().check_options().await.unwrap_err().to_string();
-        assert!(error.contains(why), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }
 
-/// Logs each action in `$state`, and is off from `off` to `on`.
+/// An agent script that logs each action to `$state` and reports "off" between the actions `off` and `on`.
 const SWITCH: &str = "[ $action = metadata ] || echo $action >>$state; case $action in off) touch $state.off;; \
                       on) rm $state.off;; status) [ -e $state.off ] && exit 2;; esac; exit 0";
 
-/// The actions of a whole fence by a stand-in for `agent`.
+/// Runs a complete fence with a mock named `agent`, and returns the actions that the mock received.
 async fn actions_of_a_fence(agent: &str, options: &str) -> String {
-    let folder = tempfile::tempdir().unwrap();
-    device(folder.path(), SWITCH);
-    std::fs::rename(folder.path().join("fence_test"), folder.path().join(agent)).unwrap();
-    let device = parse(&format!("agent={agent}\n{options}"), folder.path()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    device(dir.path(), SWITCH);
+    std::fs::rename(dir.path().join("fence_test"), dir.path().join(agent)).unwrap();
+    let device = parse(&format!("agent={agent}\n{options}"), dir.path()).unwrap();
     device.fence().await.unwrap();
     device.restore_power().await.unwrap();
-    std::fs::read_to_string(folder.path().join("state")).unwrap().trim().replace('\n', " ")
+    std::fs::read_to_string(dir.path().join("state")).unwrap().trim().replace('\n', " ")
 }
 
 #[test]
 fn a_network_fence_is_not_accepted_as_a_power_switch() {
-    for (text, why) in [
+    for (text, expected) in [
         ("agent=fence_aws_vpc_net\nplug=i-1", "onfence_poweroff=true"),
         ("agent=fence_aws_vpc_net\nonfence-poweroff=1\nonfence_poweroff=false", "onfence_poweroff=true"),
         ("agent=fence_test\nagent=fence_aws_vpc", "leaves the node running"),
         ("agent=fence_azure_arm\nnetwork-fencing=0", "before the node is off"),
-        ("agent=fence_heuristics_ping", "switches nothing off"),
+        ("agent=fence_heuristics_ping", "does not power off the node"),
     ] {
         let error = parse(text, Path::new("/")).unwrap_err();
-        assert!(error.contains(why), "{text}: {error}");
+        assert!(error.contains(expected), "{text}: {error}");
     }
     assert!(parse("agent=fence_azure_arm\nplug=n1", Path::new("/")).is_ok());
 }
@@ -177,8 +178,8 @@ async fn a_fenced_node_is_powered_on_unless_the_file_or_the_agent_rules_that_out
 
 #[tokio::test]
 async fn known_agents_are_classified_without_their_metadata() {
-    let folder = tempfile::tempdir().unwrap();
-    let device = |agent: &str| parse(&format!("agent=fence_{agent}"), folder.path()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let device = |agent: &str| parse(&format!("agent=fence_{agent}"), dir.path()).unwrap();
     for agent in ["ilo_ssh", "ilo3_ssh", "ilo4_ssh", "ilo5_ssh", "ilo_mp", "amt_ws", "alom", "rsb"] {
         assert!(device(agent).shares_power(), "{agent}");
     }
@@ -194,14 +195,14 @@ fn the_timeout_of_a_device_covers_its_retries_and_outlets() {
     assert_eq!(seconds("agent=fence_a\nagent=fence_a"), 2 * (120 + 30 + 120));
 }
 
-/// The real `fence_sbd` for n2. The program `sbd` is a stand-in that logs each message and shows the slot as clear.
-fn real_fence_sbd(folder: &Path, options: &str) -> Device {
-    let (sbd, dir) = (folder.join("sbd"), folder.display());
+/// The real `fence_sbd` for n2, with a mock `sbd` program that logs each message and reports the slot as clear.
+fn real_fence_sbd(dir: &Path, options: &str) -> Device {
+    let (sbd, dir_text) = (dir.join("sbd"), dir.display());
     let script =
-        format!("#!/bin/sh\ncase $3 in list) echo 0 n2 clear;; message) echo $4 $5 >>{dir}/log;; esac\n");
+        format!("#!/bin/sh\ncase $3 in list) echo 0 n2 clear;; message) echo $4 $5 >>{dir_text}/log;; esac\n");
     std::fs::write(&sbd, script).unwrap();
     std::fs::set_permissions(&sbd, std::fs::Permissions::from_mode(0o700)).unwrap();
-    Device::parse(&format!("agent=fence_sbd\nplug=n2\nsbd_path={dir}/sbd\n{options}")).unwrap()
+    Device::parse(&format!("agent=fence_sbd\nplug=n2\nsbd_path={dir_text}/sbd\n{options}")).unwrap()
 }
 
 #[tokio::test]
@@ -209,11 +210,11 @@ async fn the_real_fence_sbd_resets_the_node() {
     if !Path::new("/usr/sbin/fence_sbd").exists() {
         return lab::machine_lacks("the_real_fence_sbd_resets_the_node", "fence-agents");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let device = real_fence_sbd(folder.path(), "devices=/dev/null\nmethod=onoff");
+    let dir = tempfile::tempdir().unwrap();
+    let device = real_fence_sbd(dir.path(), "devices=/dev/null\nmethod=onoff");
     device.fence().await.unwrap();
     device.restore_power().await.unwrap();
-    assert_eq!(std::fs::read_to_string(folder.path().join("log")).unwrap(), "n2 reset\n");
+    assert_eq!(std::fs::read_to_string(dir.path().join("log")).unwrap(), "n2 reset\n");
 }
 
 #[tokio::test]
@@ -221,10 +222,10 @@ async fn a_real_agent_is_limited_by_our_timeout_and_its_error_shows_the_cause() 
     if !Path::new("/usr/sbin/fence_sbd").exists() {
         return lab::machine_lacks("a_real_agent_is_limited_by_our_timeout", "fence-agents");
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let error =
-        async |options| real_fence_sbd(folder.path(), options).switch_off().await.unwrap_err().to_string();
-    // The node never shows as off. Without pauses, the agent's own limit of 30 polls would end it at once.
+        async |options| real_fence_sbd(dir.path(), options).switch_off().await.unwrap_err().to_string();
+    // The node is never reported as off. Without sleeps, the agent's own limit of 30 polls would expire immediately.
     let unlimited = error("devices=/dev/null\nstonith_status_sleep=0\npcmk_off_timeout=2").await;
     assert!(unlimited.contains("`off` timed out"), "{unlimited}");
     let limited = error("devices=/dev/null\nstonith_status_sleep=0\npower-timeout=9").await;
