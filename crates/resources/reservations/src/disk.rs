@@ -1,4 +1,4 @@
-//! A disk that can be reserved: carries out the steps that `protocol` decides.
+//! A reservable shared disk. Executes the steps that `protocol` decides.
 
 use crate::block_device::{disk_extent, whole_disk};
 use crate::error::ReservationError;
@@ -14,13 +14,13 @@ const RESERVE_IN: u8 = 0x5e;
 const READ_KEYS: (u8, &str) = (0, "READ KEYS");
 const READ_RESERVATION: (u8, &str) = (1, "READ RESERVATION");
 
-/// Room for 63 keys. A disk with more says so, and is asked again.
+/// Initial allocation length, enough for 63 keys. If the disk reports a longer response, the command is repeated.
 const ANSWER_BYTES: u16 = 512;
 
-/// A command is repeated as often: each time, the disk may first report something that happened to it.
+/// Maximum number of attempts per command. Each attempt may be rejected with a pending unit attention.
 const TRIES: usize = 5;
 
-/// Steps of a takeover: one for each rival, and some more. More nodes than that never share a disk.
+/// Maximum number of steps in a takeover: one per rival, plus a few. A disk is never shared by that many nodes.
 const STEPS_MAX: usize = 256;
 
 /// A shared disk, open for reservation commands.
@@ -34,15 +34,15 @@ impl SharedDisk {
     /// Opens the whole disk of a block device. Sends no command.
     ///
     /// # Errors
-    /// [`ReservationError::Unsupported`] if a reservation of it would affect other devices, or not protect it.
+    /// [`ReservationError::Unsupported`] if a reservation would affect other devices, or would not protect this one.
     pub fn open(device: &Path) -> Result<Self, ReservationError> {
         let path = whole_disk(device)
             .map_err(|why| ReservationError::Unsupported { device: device.to_owned(), why })?;
         Self::open_whole(path)
     }
 
-    /// Opens the disk of a device that is one of several partitions; `None` for any other device. Such a disk must not be
-    /// reserved, but it can still have a reservation from before the second partition was made, which has to be removed.
+    /// Opens the disk of a device that is one of several partitions; `None` for any other device. Such a disk must not
+    /// be reserved, but it may still have a reservation that predates the second partition and must be removed.
     #[must_use]
     pub fn open_partitioned(device: &Path) -> Option<Self> {
         let (path, _) = disk_extent(device).ok().filter(|(_, extent)| extent.has_siblings)?;
@@ -50,7 +50,7 @@ impl SharedDisk {
     }
 
     fn open_whole(path: PathBuf) -> Result<Self, ReservationError> {
-        // Opened for writing, `udev` would look at the disk anew each time that it is closed.
+        // Read-only, because udev probes a disk again each time a writable descriptor of it is closed.
         let file = File::open(&path).map_err(|source| ReservationError::System {
             device: path.clone(),
             command: "a reservation command",
@@ -62,19 +62,19 @@ impl SharedDisk {
     /// Reads the registered keys and the holder of the reservation.
     ///
     /// # Errors
-    /// [`ReservationError::Unsupported`] if the disk does not know the command; else why it failed.
+    /// [`ReservationError::Unsupported`] if the disk does not support the command, or the error of a failed command.
     pub fn registrations(&self) -> Result<Registrations, ReservationError> {
         let keys = self.read(READ_KEYS, parse_keys)?;
         let holder = self.read(READ_RESERVATION, parse_holder)?;
         Ok(Registrations { keys, holder })
     }
 
-    /// Reserves the disk for the node with the key `own`: registers it, removes the keys of rivals with their
-    /// reservation and their running commands, and returns after it has read that nobody else is left.
+    /// Reserves the disk for the node with the key `own`. Registers the key, preempts the keys of rivals (which removes
+    /// their reservation and aborts their outstanding commands), and returns after reading back that no rival remains.
     ///
     /// # Errors
-    /// [`ReservationError::Foreign`] if a key that `is_rival` denies holds the reservation, which stays as it is;
-    /// [`ReservationError::Overtaken`] if a rival did the same at the same time and has the disk now.
+    /// [`ReservationError::Foreign`] if the reservation holder is not a rival; the reservation is left unchanged.
+    /// [`ReservationError::Preempted`] if a rival won a concurrent takeover.
     pub fn take(&self, own: Key, is_rival: impl Fn(Key) -> bool) -> Result<(), ReservationError> {
         let foreign = |holder| ReservationError::Foreign { device: self.path.clone(), holder };
         let before = self.registrations()?;
@@ -83,7 +83,7 @@ impl SharedDisk {
         }
         self.accepted("REGISTER AND IGNORE EXISTING KEY", |disk| kernel::register(disk, own))?;
         for _ in 0..STEPS_MAX {
-            // Another node may have come first. The next look says so.
+            // A conflict means that another node was faster. The next read of the registrations shows that.
             match next_step(&self.registrations()?, own, &is_rival) {
                 Step::Preempt(rival) => {
                     self.sent("PREEMPT AND ABORT", |disk| kernel::preempt_and_abort(disk, own, rival))?;
@@ -105,10 +105,10 @@ impl SharedDisk {
         Err(ReservationError::Overtaken { device: self.path.clone() })
     }
 
-    /// Gives up the reservation and the registration of the node with the key `own`. Does nothing without them.
+    /// Releases the reservation and unregisters the key `own`. Does nothing if the key is not registered.
     ///
     /// # Errors
-    /// Why a command failed. The next node to take the disk removes what is left.
+    /// The error of a failed command. The next node that reserves the disk removes what is left.
     pub fn release(&self, own: Key) -> Result<(), ReservationError> {
         let found = self.registrations()?;
         if !found.keys.contains(&own) {
@@ -117,11 +117,11 @@ impl SharedDisk {
         if let Some(held) = found.holder.filter(|holder| holder.key == own) {
             self.sent("RELEASE", |disk| kernel::release(disk, own, held.kind))?;
         }
-        // A conflict: another node has removed the key meanwhile.
+        // A reservation conflict is not an error here: another node has already removed the key.
         self.sent("REGISTER", |disk| kernel::unregister(disk, own)).map(|_| ())
     }
 
-    /// Sends a command that no other node can make fail.
+    /// Sends a command for which a reservation conflict is an error, because no other node can cause one.
     fn accepted(
         &self,
         command: &'static str,
@@ -133,45 +133,45 @@ impl SharedDisk {
         }
     }
 
-    /// Sends a command: done, or in conflict with the reservation or registrations of another node.
+    /// Sends a command, and returns either `GOOD` or `RESERVATION_CONFLICT`. Any other status is an error.
     fn sent(
         &self,
         command: &'static str,
         send: impl Fn(&File) -> io::Result<Status>,
     ) -> Result<Status, ReservationError> {
-        let mut answer = Status::CHECK_CONDITION;
+        let mut status = Status::CHECK_CONDITION;
         for _ in 0..TRIES {
-            answer = send(&self.file).map_err(|source| self.unsent(command, source))?;
-            if answer != Status::CHECK_CONDITION {
+            status = send(&self.file).map_err(|source| self.unsent(command, source))?;
+            if status != Status::CHECK_CONDITION {
                 break;
             }
         }
-        match answer {
-            Status::GOOD | Status::RESERVATION_CONFLICT => Ok(answer),
+        match status {
+            Status::GOOD | Status::RESERVATION_CONFLICT => Ok(status),
             Status::CHECK_CONDITION => {
                 Err(self
-                    .refused(command, "check condition; the kernel's log (`dmesg`) says which".to_owned()))
+                    .refused(command, "check condition; see `dmesg` for details".to_owned()))
             }
             Status(other) => Err(self.refused(command, format!("status {other:#x}"))),
         }
     }
 
-    /// Reads with a service action of PERSISTENT RESERVE IN, again with more room where the answer is longer.
+    /// Sends a PERSISTENT RESERVE IN service action. Retries with a larger buffer if the response was truncated.
     fn read<T>(
         &self,
         (action, command): (u8, &'static str),
         parse: impl Fn(&[u8]) -> Result<T, Unreadable>,
     ) -> Result<T, ReservationError> {
-        let mut room = ANSWER_BYTES;
+        let mut allocation_length = ANSWER_BYTES;
         for _ in 0..TRIES {
-            let [high, low] = room.to_be_bytes();
+            let [high, low] = allocation_length.to_be_bytes();
             let sent = kernel::read_with(
                 &self.file,
                 &[RESERVE_IN, action, 0, 0, 0, 0, 0, high, low, 0],
-                room.into(),
+                allocation_length.into(),
             );
-            let answer = sent.map_err(|source| self.unsent(command, source))?;
-            if let Some(error) = self.error_in(command, &answer)? {
+            let response = sent.map_err(|source| self.unsent(command, source))?;
+            if let Some(error) = self.error_in(command, &response)? {
                 if error.key == Sense::UNIT_ATTENTION {
                     continue;
                 }
@@ -179,23 +179,24 @@ impl SharedDisk {
                     self.refused(command, format!("sense key {:#x}, code {:02x?}", error.key, error.code))
                 );
             }
-            match parse(&answer.data) {
+            match parse(&response.data) {
                 Ok(read) => return Ok(read),
-                Err(Unreadable::NeedsBytes(bytes)) if bytes > usize::from(room) => {
-                    room = u16::try_from(bytes).unwrap_or(u16::MAX);
+                Err(Unreadable::NeedsBytes(bytes)) if bytes > usize::from(allocation_length) => {
+                    allocation_length = u16::try_from(bytes).unwrap_or(u16::MAX);
                 }
                 Err(_) => break,
             }
         }
-        Err(self.refused(command, "an answer that cannot be read".to_owned()))
+        Err(self.refused(command, "no valid response".to_owned()))
     }
 
-    /// The error that an answer describes, if it describes one.
-    fn error_in(&self, command: &'static str, answer: &Answer) -> Result<Option<Sense>, ReservationError> {
-        match (answer.status, Sense::parse(&answer.sense)) {
+    /// Returns the sense data of a CHECK CONDITION response, or `None` for GOOD. ILLEGAL REQUEST and any other status
+    /// are errors.
+    fn error_in(&self, command: &'static str, response: &Answer) -> Result<Option<Sense>, ReservationError> {
+        match (response.status, Sense::parse(&response.sense)) {
             (Status::GOOD, _) => Ok(None),
             (Status::CHECK_CONDITION, Some(sense)) if sense.key == Sense::ILLEGAL_REQUEST => {
-                Err(self.unsupported(format!("it does not know the command {command}")))
+                Err(self.unsupported(format!("the disk does not support the SCSI command {command}")))
             }
             (Status::CHECK_CONDITION, Some(sense)) => Ok(Some(sense)),
             (Status(status), _) => Err(self.refused(command, format!("status {status:#x}"))),
@@ -210,10 +211,10 @@ impl SharedDisk {
         ReservationError::Refused { device: self.path.clone(), command, answer }
     }
 
-    /// The kernel did not send a command: its driver has no such command, or it failed.
+    /// Converts an ioctl error: either the driver does not support the command, or the command failed.
     fn unsent(&self, command: &'static str, source: io::Error) -> ReservationError {
         if kernel::is_unsupported(&source) {
-            return self.unsupported("its driver sends no SCSI commands".to_owned());
+            return self.unsupported("the device driver does not support SCSI commands".to_owned());
         }
         ReservationError::System { device: self.path.clone(), command, source }
     }
@@ -225,8 +226,11 @@ mod tests {
 
     #[test]
     fn a_device_that_is_no_disk_is_unsupported() {
-        let refused = SharedDisk::open(Path::new("/dev/null")).unwrap_err();
-        assert!(matches!(refused, ReservationError::Unsupported { .. }), "{refused}");
-        assert_eq!(refused.to_string(), "/dev/null takes no persistent reservations: it is no block device");
+        let error = SharedDisk::open(Path::new("/dev/null")).unwrap_err();
+        assert!(matches!(error, ReservationError::Unsupported { .. }), "{error}");
+        assert_eq!(
+            error.to_string(),
+            "/dev/null does not support persistent reservations: the path is not a block device"
+        );
     }
 }

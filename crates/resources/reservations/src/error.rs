@@ -1,21 +1,21 @@
-//! Reasons for which a disk is not reserved.
+//! Errors of persistent reservation commands.
 
 use crate::key::Key;
 use std::io;
 use std::path::PathBuf;
 
-/// A disk was not reserved, released or read.
+/// A reservation could not be acquired, released or read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReservationError {
-    /// The device takes no reservations, or none that this crate can read.
-    #[error("{} takes no persistent reservations: {why}", device.display())]
+    /// The device does not support reservations, or not in a form that this crate can read.
+    #[error("{} does not support persistent reservations: {why}", device.display())]
     Unsupported {
         /// The device.
         device: PathBuf,
         /// The reason.
         why: String,
     },
-    /// A key that is not one of the rivals' holds the reservation. It is left alone.
+    /// The reservation is held by a key that does not belong to a rival. The reservation is left unchanged.
     #[error("{} is reserved with the key {holder}", device.display())]
     Foreign {
         /// The device.
@@ -23,23 +23,23 @@ pub enum ReservationError {
         /// The key that holds the reservation.
         holder: Key,
     },
-    /// Another node took the reservation while this one did.
-    #[error("another node took the reservation of {} at the same time", device.display())]
+    /// Another node won a concurrent takeover of the reservation.
+    #[error("another node reserved {} at the same time", device.display())]
     Overtaken {
         /// The device.
         device: PathBuf,
     },
-    /// The disk answered a command with an error.
-    #[error("{} refused {command}: {answer}", device.display())]
+    /// The disk responded to a command with an error.
+    #[error("{} rejected the SCSI command {command}: {answer}", device.display())]
     Refused {
         /// The device.
         device: PathBuf,
         /// The command, as the SCSI standard names it.
         command: &'static str,
-        /// The status, and the sense data where there are some.
+        /// The SCSI status, and the sense data if available.
         answer: String,
     },
-    /// The kernel did not send a command, or the disk did not answer.
+    /// The kernel could not send a command, or the disk did not respond.
     #[error("cannot send {command} to {}: {source}", device.display())]
     System {
         /// The device.

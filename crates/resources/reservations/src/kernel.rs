@@ -1,4 +1,4 @@
-//! The kernel's interface: reservation commands (linux/pr.h), and SCSI commands for what that cannot read (scsi/sg.h).
+//! Kernel interface: the reservation ioctls (linux/pr.h), and `SG_IO` (scsi/sg.h) for commands that they do not cover.
 #![allow(
     unsafe_code,
     reason = "ioctl(2) reads and writes the memory that its argument describes, which the compiler cannot check"
@@ -12,10 +12,10 @@ use std::os::fd::AsRawFd as _;
 use std::ptr;
 use std::time::Duration;
 
-/// `PR_WRITE_EXCLUSIVE_REG_ONLY`. The kernel numbers the types in another way than the SCSI standard.
+/// The kernel's `enum pr_type` numbers the reservation types differently from the SCSI standard.
 const WRITE_EXCLUSIVE_REGISTRANTS_ONLY: u32 = 3;
 
-/// `PR_FL_IGNORE_KEY`: the node need not know the key that it registered before.
+/// Registers without having to supply the previously registered key.
 const IGNORE_KEY: u32 = 1;
 
 /// `struct pr_registration`.
@@ -50,42 +50,42 @@ const RESERVE: libc::Ioctl = libc::_IOW::<Reservation>(b'p' as u32, 201);
 const RELEASE: libc::Ioctl = libc::_IOW::<Reservation>(b'p' as u32, 202);
 const PREEMPT_ABORT: libc::Ioctl = libc::_IOW::<Preemption>(b'p' as u32, 204);
 
-/// The disk's answer to a reservation command: the status of the SCSI standard, above 255 an error on the way.
+/// The result of a command: a SCSI status code, or a transport error if it is greater than 255.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Status(pub(crate) c_int);
 
 impl Status {
     pub(crate) const GOOD: Self = Self(0);
-    /// An error that the disk describes in sense data, which the kernel keeps to itself.
+    /// The disk describes the error in sense data, which the reservation ioctls do not return.
     pub(crate) const CHECK_CONDITION: Self = Self(0x02);
     /// The sender is not registered, or not with this key.
     pub(crate) const RESERVATION_CONFLICT: Self = Self(0x18);
 }
 
-/// Registers `key` for this node, in the place of any other key of its.
+/// Registers `key` for this node, replacing any key that the node registered before.
 pub(crate) fn register(disk: &File, key: Key) -> io::Result<Status> {
     let registration = Registration { old_key: 0, new_key: key.0, flags: IGNORE_KEY, padding: 0 };
-    // SAFETY: this number has the kernel read one `Registration`.
+    // SAFETY: `IOC_PR_REGISTER` reads one `struct pr_registration`, which `registration` is.
     status(unsafe { libc::ioctl(disk.as_raw_fd(), REGISTER, &raw const registration) })
 }
 
 /// Removes this node's registration with `key`.
 pub(crate) fn unregister(disk: &File, key: Key) -> io::Result<Status> {
     let registration = Registration { old_key: key.0, new_key: 0, flags: 0, padding: 0 };
-    // SAFETY: this number has the kernel read one `Registration`.
+    // SAFETY: `IOC_PR_REGISTER` reads one `struct pr_registration`, which `registration` is.
     status(unsafe { libc::ioctl(disk.as_raw_fd(), REGISTER, &raw const registration) })
 }
 
 /// Reserves the disk for this node, which has registered `key`.
 pub(crate) fn reserve(disk: &File, key: Key) -> io::Result<Status> {
     let reservation = Reservation { key: key.0, kind: WRITE_EXCLUSIVE_REGISTRANTS_ONLY, flags: 0 };
-    // SAFETY: this number has the kernel read one `Reservation`.
+    // SAFETY: `IOC_PR_RESERVE` reads one `struct pr_reservation`, which `reservation` is.
     status(unsafe { libc::ioctl(disk.as_raw_fd(), RESERVE, &raw const reservation) })
 }
 
-/// Gives up this node's reservation; `kind` is its type as the SCSI standard numbers it.
+/// Releases this node's reservation. `kind` is the reservation type in the numbering of the SCSI standard.
 pub(crate) fn release(disk: &File, key: Key, kind: u8) -> io::Result<Status> {
-    // Both number the first two types alike, and the standard leaves out 2 and 4.
+    // Convert to `enum pr_type`, which is contiguous; the SCSI standard leaves out 2 and 4.
     let kind = match kind {
         1 => 1,
         3 => 2,
@@ -93,10 +93,10 @@ pub(crate) fn release(disk: &File, key: Key, kind: u8) -> io::Result<Status> {
         6 => 4,
         7 => 5,
         8 => 6,
-        other => return Err(io::Error::other(format!("there is no type {other} of reservations"))),
+        other => return Err(io::Error::other(format!("unknown reservation type {other}"))),
     };
     let reservation = Reservation { key: key.0, kind, flags: 0 };
-    // SAFETY: this number has the kernel read one `Reservation`.
+    // SAFETY: `IOC_PR_RELEASE` reads one `struct pr_reservation`, which `reservation` is.
     status(unsafe { libc::ioctl(disk.as_raw_fd(), RELEASE, &raw const reservation) })
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn release(disk: &File, key: Key, kind: u8) -> io::Result<Status> {
 pub(crate) fn preempt_and_abort(disk: &File, own: Key, other: Key) -> io::Result<Status> {
     let preemption =
         Preemption { old_key: own.0, new_key: other.0, kind: WRITE_EXCLUSIVE_REGISTRANTS_ONLY, flags: 0 };
-    // SAFETY: this number has the kernel read one `Preemption`.
+    // SAFETY: `IOC_PR_PREEMPT_ABORT` reads one `struct pr_preempt`, which `preemption` is.
     status(unsafe { libc::ioctl(disk.as_raw_fd(), PREEMPT_ABORT, &raw const preemption) })
 }
 
@@ -112,17 +112,17 @@ fn status(returned: c_int) -> io::Result<Status> {
     if returned < 0 { Err(io::Error::last_os_error()) } else { Ok(Status(returned)) }
 }
 
-/// `SG_IO`: sends one SCSI command and waits for its answer.
+/// Sends one SCSI command and waits for its response.
 const SG_IO: libc::Ioctl = 0x2285;
 
-/// `SG_DXFER_FROM_DEV` and `SG_DXFER_TO_DEV`.
+/// Data transfer directions.
 const FROM_DEVICE: c_int = -3;
 const TO_DEVICE: c_int = -2;
 
-/// A disk that has not answered by then is treated as dead.
+/// A disk that has not responded within this time is treated as failed.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
-/// Longer sense data say nothing that is read here.
+/// Size of the sense buffer. This crate uses nothing beyond it.
 const SENSE_BYTES: u8 = 64;
 
 /// `struct sg_io_hdr`.
@@ -152,10 +152,10 @@ struct ScsiCommand {
     info: c_uint,
 }
 
-/// `DRIVER_SENSE`: sense data is present. The only `driver_status` that is not a failure.
+/// Sense data is present. The only nonzero `driver_status` that is not a failure.
 const DRIVER_SENSE: c_ushort = 0x08;
 
-/// A disk's answer to a SCSI command. A command that failed in transport has no answer: it is an `io::Error`.
+/// A disk's response to a SCSI command. A transport failure is reported as an `io::Error` instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) status: Status,
@@ -168,14 +168,14 @@ pub(crate) fn read_with(disk: &File, command: &[u8], bytes_max: usize) -> io::Re
     send(disk, command, FROM_DEVICE, vec![0; bytes_max])
 }
 
-/// Sends a command with data for the disk.
+/// Sends a command that writes `data` to the disk.
 pub(crate) fn write_with(disk: &File, command: &[u8], data: Vec<u8>) -> io::Result<Answer> {
     send(disk, command, TO_DEVICE, data)
 }
 
 fn send(disk: &File, command: &[u8], direction: c_int, mut data: Vec<u8>) -> io::Result<Answer> {
     let too_long = |_| io::Error::from(io::ErrorKind::InvalidInput);
-    let answer_bytes_max = c_uint::try_from(data.len()).map_err(too_long)?;
+    let data_bytes = c_uint::try_from(data.len()).map_err(too_long)?;
     let command_bytes = u8::try_from(command.len()).map_err(too_long)?;
     let mut sense = vec![0; usize::from(SENSE_BYTES)];
     let mut request = ScsiCommand {
@@ -184,7 +184,7 @@ fn send(disk: &File, command: &[u8], direction: c_int, mut data: Vec<u8>) -> io:
         command_bytes,
         sense_bytes_max: SENSE_BYTES,
         parts: 0,
-        answer_bytes_max,
+        answer_bytes_max: data_bytes,
         answer: data.as_mut_ptr().cast(),
         command: command.as_ptr(),
         sense: sense.as_mut_ptr(),
@@ -203,10 +203,10 @@ fn send(disk: &File, command: &[u8], direction: c_int, mut data: Vec<u8>) -> io:
         info: 0,
     };
     // SAFETY: the kernel reads the request and its command, and reads or writes no more of `data` and `sense` than the
-    // lengths in the request say. All of them outlive the call, which returns when the command has ended.
+    // lengths in the request. All of them outlive the call, which returns only after the command has completed.
     status(unsafe { libc::ioctl(disk.as_raw_fd(), SG_IO, &raw mut request) })?;
-    let left = usize::try_from(request.bytes_left).unwrap_or(0);
-    data.truncate(data.len().saturating_sub(left));
+    let residual = usize::try_from(request.bytes_left).unwrap_or(0);
+    data.truncate(data.len().saturating_sub(residual));
     sense.truncate(usize::from(request.sense_bytes));
     let status = disk_status(request.status, request.host_status, request.driver_status)?;
     Ok(Answer { status, sense, data })

@@ -1,20 +1,20 @@
-//! The keys under which nodes register.
+//! Reservation keys, which identify the nodes registered on a disk.
 
 use std::fmt;
 
-/// A reservation key. Those of Steadfast hold a mark of the cluster in the upper 32 bits and the node's number in the
-/// lower ones, so that each node can tell whose key it reads.
+/// A reservation key. Steadfast's keys contain a cluster identifier (`cluster_mark`) in the upper 32 bits and the node
+/// number in the lower 32 bits, so that any node can identify the owner of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub u64);
 
 impl Key {
-    /// The key of a node. A node's number is at least 1, so that the key is never 0, which means "no key" to a disk.
+    /// The key of a node. Node numbers start at 1, so the key is never 0, which means "no key" in SCSI.
     #[must_use]
     pub fn new(cluster_mark: u32, node_number: u32) -> Self {
         Self(u64::from(cluster_mark) << 32 | u64::from(node_number))
     }
 
-    /// The number of the node of that cluster whose key it is.
+    /// The node number in this key, or `None` if the key does not belong to the given cluster.
     #[must_use]
     pub fn node_number(self, cluster_mark: u32) -> Option<u32> {
         let number = u32::try_from(self.0 & u64::from(u32::MAX)).ok().filter(|number| *number > 0)?;

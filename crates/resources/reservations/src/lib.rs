@@ -1,21 +1,21 @@
-//! What the nodes that share a disk ask of it: SCSI-3 persistent reservations, and a block that changes atomically.
+//! SCSI-3 persistent reservations on shared disks, and atomic updates of one disk block.
 //!
-//! A node registers its key on a disk and reserves the disk. The disk itself then refuses the writes of every node
-//! whose key is not registered, whatever that node believes: a node that was cut off or paused cannot write any more
+//! A node registers its key on a disk and reserves the disk. The disk then rejects writes from every node whose key is
+//! not registered, regardless of that node's view of the cluster. A partitioned or paused node therefore cannot write
 //! once its successor has removed its key.
 //!
-//! * [`SharedDisk::open`] finds the whole disk of a device, because a reservation is never of a partition alone.
-//! * [`SharedDisk::take`] registers, removes the keys of other nodes, reserves, and reads everything again.
-//! * `protocol` decides the next step and reads the disk's answers; it is pure. `kernel` makes the system calls.
+//! * [`SharedDisk::open`] resolves a device to its whole disk, because a reservation never covers just a partition.
+//! * [`SharedDisk::reserve`] registers, preempts the keys of other nodes, reserves, and verifies the result.
+//! * `protocol` parses the disk's responses and decides the next step, without I/O. `kernel` makes the system calls.
 //!
-//! [`SharedBlock`] is one block of a disk, which COMPARE AND WRITE changes only if it is still as it was read.
+//! [`SharedBlock`] is one block of a disk, updated with COMPARE AND WRITE only if it is unchanged since it was read.
 //!
-//! The type of all reservations is "write exclusive, registrants only". Other nodes can still read, which their checks
-//! before a takeover need, and so do `udev`, `blkid` and `lsblk`. "Exclusive access, registrants only" would have all of
-//! them fail on the standby, and protects no more data.
+//! All reservations have the type "Write Exclusive, Registrants Only". Other nodes can still read, which their checks
+//! before a takeover require, as do `udev`, `blkid` and `lsblk`. "Exclusive Access, Registrants Only" would make all of
+//! these fail on the standby node without protecting the data any better.
 //!
-//! Deliberately absent: NVMe, whose registrations cannot be read with the commands of SCSI, and multipath devices, where
-//! a path that appears later would not be registered and its writes would fail.
+//! Not supported: NVMe, whose registrations cannot be read with SCSI commands, and multipath devices, where a path
+//! added later would not be registered and writes through it would fail.
 
 mod block;
 mod block_device;

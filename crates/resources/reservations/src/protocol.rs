@@ -1,18 +1,18 @@
-//! The SCSI side of reservations without any I/O: the answers of a disk, and the next step of a takeover.
+//! Reservation logic without I/O: parses the responses of a disk and decides the next step of a takeover.
 
 use crate::key::Key;
 use std::collections::BTreeSet;
 
-/// "Write exclusive, registrants only", as a disk names it (SPC-4, table 50).
+/// The SCSI type code of "Write Exclusive, Registrants Only" (SPC-4, table 50).
 pub(crate) const WRITE_EXCLUSIVE_REGISTRANTS_ONLY: u8 = 5;
 
-/// Both answers begin with a generation and a length, of 4 bytes each.
+/// READ KEYS and READ RESERVATION responses start with a generation and a length, 4 bytes each.
 const HEADER_BYTES: usize = 8;
 
 /// The holder of a reservation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Holder {
-    /// The key with which it registered.
+    /// The holder's reservation key.
     pub key: Key,
     /// The type of the reservation: 1 to 8, as the SCSI standard numbers them.
     pub kind: u8,
@@ -21,34 +21,34 @@ pub struct Holder {
 /// The registered keys of a disk, and the holder of its reservation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Registrations {
-    /// Every key once, though a node registers it on each of its paths.
+    /// The distinct keys. The disk lists a node's key once for each path on which it is registered.
     pub keys: BTreeSet<Key>,
     /// The holder, if the disk is reserved.
     pub holder: Option<Holder>,
 }
 
-/// An answer that does not hold what its length promises.
+/// A response could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Unreadable {
-    /// The answer has this many bytes in total, and fewer were read.
+    /// The response was truncated; its full length is this many bytes.
     NeedsBytes(usize),
-    /// The disk answers with something else.
+    /// The response does not have the expected format.
     Malformed,
 }
 
-/// The keys in an answer to READ KEYS.
-pub(crate) fn parse_keys(answer: &[u8]) -> Result<BTreeSet<Key>, Unreadable> {
-    let (keys, rest) = body(answer)?.as_chunks::<8>();
+/// Parses the keys in a READ KEYS response.
+pub(crate) fn parse_keys(response: &[u8]) -> Result<BTreeSet<Key>, Unreadable> {
+    let (keys, rest) = body(response)?.as_chunks::<8>();
     if !rest.is_empty() {
         return Err(Unreadable::Malformed);
     }
     Ok(keys.iter().map(|key| Key(u64::from_be_bytes(*key))).collect())
 }
 
-/// The holder in an answer to READ RESERVATION.
-pub(crate) fn parse_holder(answer: &[u8]) -> Result<Option<Holder>, Unreadable> {
+/// Parses the holder in a READ RESERVATION response.
+pub(crate) fn parse_holder(response: &[u8]) -> Result<Option<Holder>, Unreadable> {
     // Key, four obsolete bytes, one reserved byte, scope and type, two obsolete bytes.
-    match body(answer)? {
+    match body(response)? {
         [] => Ok(None),
         [key @ .., _, _, _, _, _, scope_and_type, _, _] if key.len() == 8 => {
             let key = key.iter().fold(0, |all, byte| all << 8 | u64::from(*byte));
@@ -58,33 +58,33 @@ pub(crate) fn parse_holder(answer: &[u8]) -> Result<Option<Holder>, Unreadable> 
     }
 }
 
-/// The bytes after the header, as many as it promises.
-fn body(answer: &[u8]) -> Result<&[u8], Unreadable> {
-    let length = answer.get(4..HEADER_BYTES).and_then(|length| length.try_into().ok());
+/// Returns the payload after the header, with the length that the header specifies.
+fn body(response: &[u8]) -> Result<&[u8], Unreadable> {
+    let length = response.get(4..HEADER_BYTES).and_then(|length| length.try_into().ok());
     let length = length.map(u32::from_be_bytes).and_then(|length| usize::try_from(length).ok());
     let end = length.and_then(|length| length.checked_add(HEADER_BYTES)).ok_or(Unreadable::Malformed)?;
-    answer.get(HEADER_BYTES..end).ok_or(Unreadable::NeedsBytes(end))
+    response.get(HEADER_BYTES..end).ok_or(Unreadable::NeedsBytes(end))
 }
 
 /// The error that a disk describes in its sense data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sense {
-    /// The kind of error: 0 to 15.
+    /// The sense key: 0 to 15.
     pub(crate) key: u8,
-    /// The additional code and its qualifier.
+    /// The additional sense code (ASC) and its qualifier (ASCQ).
     pub(crate) code: (u8, u8),
 }
 
 impl Sense {
-    /// Something happened to the disk since the last command, such as a preempted reservation. The disk reports it
-    /// once, and has not carried out the command.
+    /// The disk's state changed since the last command, for example because a reservation was preempted. The disk
+    /// reports this once and does not execute the command.
     pub(crate) const UNIT_ATTENTION: u8 = 6;
-    /// COMPARE AND WRITE found another content.
+    /// COMPARE AND WRITE found different contents.
     pub(crate) const MISCOMPARE: u8 = 14;
-    /// The disk does not know the command.
+    /// The disk does not support the command.
     pub(crate) const ILLEGAL_REQUEST: u8 = 5;
 
-    /// Reads the fixed and the descriptor format.
+    /// Parses sense data in fixed or descriptor format.
     pub(crate) fn parse(sense: &[u8]) -> Option<Self> {
         let byte = |at: usize| sense.get(at).copied();
         match byte(0)? & 0x7f {
@@ -101,24 +101,24 @@ impl Sense {
     }
 }
 
-/// The next step of a node that has registered its key and wants the disk for itself.
+/// The next step for a node that has registered its key and wants exclusive write access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Remove this key, abort the commands of its node, and take its reservation if it has one.
+    /// Remove this key, abort the commands of its node, and take over its reservation if it has one.
     Preempt(Key),
-    /// Reserve the disk: nobody has.
+    /// Reserve the disk, which has no reservation.
     Reserve,
-    /// Give up our reservation, which is of another type.
+    /// Release this node's reservation, which has the wrong type.
     Release(Holder),
-    /// The disk is reserved for us, and no rival is registered.
+    /// This node holds the reservation, and no rival is registered.
     Finished,
-    /// Somebody else holds the reservation, who is no rival.
+    /// The reservation is held by a key that does not belong to a rival.
     Foreign(Key),
-    /// Our key is gone: another node has removed it meanwhile.
+    /// Another node has removed this node's key.
     Overtaken,
 }
 
-/// The next step of the node with the key `own`. A rival's key may be removed, any other is left alone.
+/// Decides the next step for the node with the key `own`. Only the keys of rivals are ever preempted.
 pub(crate) fn next_step(found: &Registrations, own: Key, is_rival: impl Fn(Key) -> bool) -> Step {
     let foreign = found.holder.filter(|holder| holder.key != own && !is_rival(holder.key));
     if let Some(holder) = foreign {

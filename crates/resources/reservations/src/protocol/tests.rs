@@ -1,4 +1,4 @@
-//! Tests of the answers that disks give.
+//! Tests of response parsing and of the takeover steps.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn keys_are_read_once_each() {
     assert_eq!(parse_keys(&answer(0, &[])), Ok(BTreeSet::new()));
     let body = [N2, N1, N2].map(|key| key.0.to_be_bytes()).concat();
     assert_eq!(parse_keys(&answer(24, &body)), Ok(BTreeSet::from([N1, N2])));
-    // The rest of the buffer is not part of the answer.
+    // The rest of the buffer is not part of the response.
     assert_eq!(parse_keys(&answer(8, &body)), Ok(BTreeSet::from([N2])));
 }
 
@@ -66,7 +66,7 @@ fn sense_data_are_read_in_both_formats() {
     }
 }
 
-/// A disk as the standard describes it, with the nodes' registrations in the place of their paths'.
+/// A model of a SCSI target as the standard describes it, with one registration per node instead of per path.
 #[derive(Default)]
 struct Target(Registrations);
 
@@ -93,7 +93,7 @@ impl Target {
         }
     }
 
-    /// The last step of a node that nobody disturbs.
+    /// Runs a takeover without interference from other nodes, and returns its final step.
     fn takeover(&mut self, own: Key) -> Step {
         for _ in 0..10 {
             let step = next_step(&self.0, own, |key| key != FOREIGN);
@@ -102,7 +102,7 @@ impl Target {
             }
             self.carry_out(own, step);
         }
-        panic!("the takeover does not end: {:?}", self.0);
+        panic!("the takeover does not terminate: {:?}", self.0);
     }
 }
 
@@ -112,9 +112,9 @@ fn a_takeover_leaves_one_registered_node_that_holds_the_reservation() {
     for (keys, holder) in [
         (vec![], None),
         (vec![N2], reserved(N2, WRITE_EXCLUSIVE_REGISTRANTS_ONLY)),
-        // The other node ended between its registration and its reservation.
+        // The other node crashed between registering and reserving.
         (vec![N2], None),
-        // Our own earlier life held it, in another type.
+        // A previous incarnation of this node holds a reservation of another type.
         (vec![N1], reserved(N1, 1)),
         (vec![N1, N2], reserved(N1, WRITE_EXCLUSIVE_REGISTRANTS_ONLY)),
     ] {
@@ -144,20 +144,20 @@ fn of_two_nodes_at_the_same_time_one_has_the_disk_whatever_the_order_of_their_st
         let mut target = Target::default();
         target.register(N1);
         target.register(N2);
-        // Each node decides on what it read before the other one's step.
+        // Each node decides on the state that it read before the other node's step.
         let mut read = [target.0.clone(), target.0.clone()];
         for turn in 0..12 {
-            let who = (order >> turn & 1) as usize;
-            let own = [N1, N2][who];
-            target.carry_out(own, next_step(&read[who], own, |_| true));
-            read[who] = target.0.clone();
+            let node = (order >> turn & 1) as usize;
+            let own = [N1, N2][node];
+            target.carry_out(own, next_step(&read[node], own, |_| true));
+            read[node] = target.0.clone();
         }
         let finished = [N1, N2]
             .map(|own| next_step(&target.0, own, |_| true) == Step::Finished)
             .iter()
             .filter(|is| **is)
             .count();
-        assert!(finished <= 1, "both have it after the order {order:#b}");
+        assert!(finished <= 1, "both nodes finished after the interleaving {order:#b}");
         let last = [N1, N2].map(|own| target.takeover(own));
         assert!(
             last.contains(&Step::Finished) && last.contains(&Step::Overtaken),
