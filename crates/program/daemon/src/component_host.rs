@@ -1,5 +1,5 @@
-//! Provides the crate `component-manager` with this node: the cluster, the resources that run here, and where groups
-//! could run.
+//! Implements the host traits of `component-manager` for this node: access to the cluster, to the local resources, and
+//! to placement decisions.
 
 use bytes::Bytes;
 use component_manager::{CallError, Cluster, Placement, Workload, WriteError};
@@ -17,13 +17,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// This node, as components are managed on it.
+/// Adapts a [`Node`] to the host traits of `component-manager`.
 struct ComponentHost(Arc<Node>);
 
-/// The handle with which components are managed on this node.
+/// Creates the component manager's handle for this node.
 ///
 /// # Errors
-/// This process may not open more files.
+/// Fails if the process has reached its limit of open files.
 pub(crate) fn component_node(node: &Arc<Node>) -> io::Result<component_manager::Node> {
     component_manager::Node::new(Arc::new(ComponentHost(node.clone())), node.dir.clone(), node.log.clone())
 }
@@ -110,7 +110,7 @@ impl Workload for ComponentHost {
             let standings = self.0.monitors.standings();
             let loading = registered.iter().find(|kind| !standings.contains_key(*kind));
             problems.extend(standings.into_iter().filter(|(kind, _)| registered.contains(kind)));
-            let broken = problems.into_iter().find_map(|(kind, it)| Some((kind, it.err()?.reason)));
+            let broken = problems.into_iter().find_map(|(kind, standing)| Some((kind, standing.err()?.reason)));
             match (broken, loading) {
                 (Some((kind, reason)), _) => Some(format!("{kind} still cannot be used: {reason}")),
                 (None, Some(kind)) => Some(format!("{kind} is being loaded")),
@@ -130,7 +130,7 @@ impl Placement for ComponentHost {
         let Some(report) = reports.latest(node) else { return BTreeSet::new() };
         let serves = |group: &&GroupSpec| {
             report.groups.get(&group.name).is_some_and(|found| {
-                let serves = |name| found.resources.get(name).is_some_and(|it| it.state.serves());
+                let serves = |name| found.resources.get(name).is_some_and(|resource| resource.state.serves());
                 group.resources.iter().all(|resource| serves(&resource.name))
             })
         };

@@ -1,7 +1,7 @@
-//! Doors for the fuzz targets: the daemon's own decoders, and its routes as a stranger reaches them.
+//! Entry points for the fuzz targets: the daemon's decoders, and its routes as an unauthenticated client sees them.
 //!
-//! Nothing here is called by the daemon. Each function leads to the code that the daemon runs, so
-//! that what is fuzzed is what is shipped.
+//! The daemon itself calls nothing in this module. Each function calls the production code, so the fuzz targets test
+//! the code that is shipped.
 
 use crate::component_host::component_node;
 use crate::http::caller::Connection;
@@ -27,42 +27,42 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Reads the text of a `steadfast.toml`.
+/// Parses a node configuration (`steadfast.toml`).
 ///
 /// # Errors
-/// The message that the daemon would end with.
+/// Returns the message with which the daemon would exit.
 pub fn configuration(text: &str) -> Result<(), String> {
     Config::parse(text, Path::new("steadfast.toml")).map(drop).map_err(|error| error.to_string())
 }
 
-/// Reads a certificate request (PEM) as for a node that wants to join; returns its public key (DER).
+/// Parses the certificate signing request (PEM) of a joining node, and returns its public key (DER).
 ///
 /// # Errors
-/// Why it is not accepted.
+/// Returns the reason why the request is rejected.
 pub fn certificate_request(pem: &str) -> Result<Vec<u8>, String> {
     authority::Request::parse(pem).map(|request| request.public_key()).map_err(|error| error.to_string())
 }
 
-/// The TLS configuration of a node that is no member.
+/// Creates the TLS server configuration of a node that is not a cluster member.
 ///
 /// # Errors
-/// `TlsError`, if no key can be made.
+/// Fails if a key cannot be generated.
 pub fn stranger() -> Result<Arc<ServerConfig>, TlsError> {
     let key = authority::new_key()?;
-    let name: NodeName = "n1".parse().expect("a constant, covered by the fuzz targets");
+    let name: NodeName = "n1".parse().expect("the constant is a valid node name");
     serve::stranger(&authority::self_signed(&key, &name)?, &key)
 }
 
-/// The TLS configuration of a member, which checks the certificates of clients.
-/// All texts are PEM.
+/// Creates the TLS server configuration of a cluster member, which verifies client certificates. All arguments are
+/// in PEM format.
 ///
 /// # Errors
-/// `TlsError`, if they do not fit together.
+/// Fails if the certificate, key and CA certificate are invalid or do not match.
 pub fn member(certificate: &str, key: &str, authority: &str) -> Result<Arc<ServerConfig>, TlsError> {
     serve::member(certificate, &Secret::new(key), authority)
 }
 
-/// A node without sockets.
+/// A node that runs in the caller's process and opens no sockets.
 #[derive(Debug)]
 pub struct Inside {
     node: Arc<Node>,
@@ -70,55 +70,55 @@ pub struct Inside {
 }
 
 impl Inside {
-    /// Makes a node in `dir` that is no member of anything.
+    /// Creates a node with the data directory `dir`. The node belongs to no cluster.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// Fails if the data directory or the files in it cannot be set up.
     pub fn new(dir: &Path) -> Result<Self, StartError> {
         let config = Config {
             console_names: Vec::new(),
             console_certificate: None,
-            node: "n1".parse().expect("a constant, covered by the fuzz targets"),
+            node: "n1".parse().expect("the constant is a valid node name"),
             data_dir: dir.to_owned(),
             socket: dir.join("steadfast.sock"),
             endpoints: vec![Endpoint(from())],
             watchdog: None,
         };
         let dir = DataDir::take(&config.data_dir)?;
-        let lives = identity::begin_incarnation(&dir)?;
+        let incarnations = identity::begin_incarnation(&dir)?;
         let log = EventLog::open(&dir.events(), config.node.clone())
             .map_err(|source| StartError::Events { path: dir.events(), source })?;
         let plan_record =
             PlanRecord::open(&dir.plans(), config.node.clone(), Bounds::default(), log.clone())?;
-        let node = Node::new(config, dir, lives, log, plan_record)?;
+        let node = Node::new(config, dir, incarnations, log, plan_record)?;
         let components = component_node(&node)?;
         Ok(Self { node, components })
     }
 
-    /// Forms a cluster of it alone, with an engine that runs on the runtime of the caller.
+    /// Forms a single-node cluster. The Raft engine runs on the caller's runtime.
     ///
     /// # Errors
-    /// Why it was not formed.
+    /// Returns the reason why the cluster could not be formed.
     pub async fn form(&self) -> Result<(), String> {
         tokio::spawn(engine::run(self.node.clone()));
         let actor = Actor::Local { node: self.node.name().clone(), uid: 0 };
-        let name = "c".parse().expect("a constant, covered by the fuzz targets");
+        let name = "c".parse().expect("the constant is a valid cluster name");
         enter::form(&self.node, actor, name).await.map(drop).map_err(|problem| problem.to_string())
     }
 
-    /// How many changes of its cluster it has accepted.
+    /// Returns the current revision of the cluster database.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.node.state().revision
     }
 
-    /// Its routes, as a caller over TLS without a certificate reaches them.
+    /// Returns the routes as seen by a TLS client without a certificate.
     #[must_use]
     pub fn routes_of_a_stranger(&self) -> Routes {
         self.routes(Connection::Tls { certificate: None, from: from() })
     }
 
-    /// Its routes, as root reaches them on the local socket.
+    /// Returns the routes as seen by root on the local socket.
     #[must_use]
     pub fn routes_of_root(&self) -> Routes {
         self.routes(Connection::Local { uid: 0 })
@@ -138,12 +138,12 @@ fn from() -> SocketAddr {
 pub struct Routes(Router);
 
 impl Routes {
-    /// Serves one connection until it ends, with the HTTP server and the limits of `http::listen`.
+    /// Serves one connection until it closes, with the same HTTP server and limits as `http::listen`.
     pub async fn serve(self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
         let mut server = auto::Builder::new(TokioExecutor::new());
         server.http1().timer(TokioTimer::new()).header_read_timeout(std::time::Duration::from_secs(10));
         server.http2().timer(TokioTimer::new()).max_concurrent_streams(64).max_header_list_size(16 << 10);
-        // How a connection ends is the caller's to see.
+        // The caller observes the outcome at its own end of the stream.
         let _ = server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(self.0)).await;
     }
 }

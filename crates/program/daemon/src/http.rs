@@ -1,4 +1,4 @@
-//! The API server: on the local socket and, over TLS, on every network.
+//! The API server. It listens on the local socket and, over TLS, on every cluster network.
 
 pub mod body;
 pub mod caller;
@@ -28,7 +28,7 @@ use node_runtime::Node;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-/// All routes.
+/// Builds the router with all routes and their shared state.
 pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
     routes::all(&node)
         .fallback(problem::no_such_path)
@@ -39,18 +39,18 @@ pub fn router(node: Arc<Node>, components: component_manager::Node) -> Router {
         .with_state(node)
 }
 
-/// Answers the requests of one connection; each is told whose it is. The routes are shared by all connections: to build
-/// them anew for each would cost more than most requests.
+/// Creates the service for one connection, which attaches the connection's properties to each request. All connections
+/// share one router, because building it for each would cost more than most requests.
 pub(crate) fn service(
     router: Router,
     connection: Connection,
-    place: Option<Arc<doors::Place>>,
+    slot: Option<Arc<doors::Place>>,
 ) -> impl Service<Request<Incoming>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone {
     let routes = TowerToHyperService::new(router);
     service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(connection.clone());
-        if let Some(place) = &place {
-            request.extensions_mut().insert(place.clone());
+        if let Some(slot) = &slot {
+            request.extensions_mut().insert(slot.clone());
         }
         routes.call(request)
     })

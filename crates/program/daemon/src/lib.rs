@@ -1,4 +1,4 @@
-//! The node daemon: its start, its end, and the API server.
+//! The node daemon: startup, shutdown and the API server.
 //!
 //! ```text
 //!   local socket --+
@@ -7,13 +7,13 @@
 //!                                              +--> component_manager, monitor_supervisor
 //! ```
 //!
-//! [`run()`] takes the data directory, opens the event log, and starts everything at once; it waits for no peer and no
-//! database before it answers on its sockets. Parts that fail are reported and started again; nothing but a signal ends
-//! the daemon.
+//! [`run()`] locks the data directory, opens the event log, and starts all tasks at once. It serves its sockets without
+//! waiting for a peer or for the cluster database. A task that fails is reported and restarted; only a signal or a
+//! restart for an upgrade stops the daemon.
 //!
-//! It decides nothing that a pure crate could decide, and loads no foreign code.
+//! The daemon makes no decision that a pure crate could make, and loads no third-party plug-ins.
 //!
-//! Read next: `node_runtime` (what the parts share), `http::caller` (who may do what).
+//! Read next: `node_runtime` (the state that the tasks share), `http::caller` (authentication and authorization).
 
 mod component_host;
 pub mod fuzzing;
@@ -31,44 +31,44 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Why the daemon did not start. All of these are found before anything is served.
+/// A startup failure. All of these are detected before any request is served.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The node's own file.
+    /// The node configuration is unreadable or invalid.
     #[error(transparent)]
     Config(#[from] config::ConfigError),
-    /// The data directory.
+    /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] data_dir::DataDirError),
-    /// The event log can be neither read nor begun anew.
-    #[error("the event log {} cannot be used: {source}; check the disk and its free space", path.display())]
+    /// The event log can be neither read nor recreated.
+    #[error("could not open the event log {}: {source}; check the disk and its free space", path.display())]
     Events {
-        /// The file.
+        /// The path of the event log.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: redb::Error,
     },
-    /// The life of this process cannot be remembered.
-    #[error("cannot begin: {0}; check the disk of `data_dir` and its free space")]
+    /// The incarnation of this process cannot be recorded.
+    #[error("could not record the new incarnation: {0}; check the disk of `data_dir` and its free space")]
     Life(#[from] identity::IdentityError),
-    /// No key can be made.
-    #[error("cannot make a key: {0}")]
+    /// The TLS key cannot be generated.
+    #[error("could not generate a TLS key: {0}")]
     Tls(#[from] peer_network::tls::TlsError),
-    /// The local socket.
-    #[error("cannot serve the local socket {}: {source}; check `socket` and its folder", path.display())]
+    /// The local socket cannot be bound.
+    #[error("could not listen on the local socket {}: {source}; check `socket` and its directory", path.display())]
     Socket {
-        /// The path.
+        /// The path of the socket.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The runtime.
-    #[error("cannot start: {0}")]
+    /// The async runtime or another operating system resource cannot be set up.
+    #[error("could not start the daemon: {0}")]
     Runtime(#[from] std::io::Error),
 }
 
-/// How long stopping in order may take. What was acknowledged is on disk at any moment, so ending
-/// without order loses nothing; a service manager that loses its patience would end us the same way.
+/// The timeout of a graceful shutdown. Acknowledged writes are always on disk, so exiting after the timeout loses no
+/// data; a service manager would kill the process in the same way.
 const STOP: std::time::Duration = std::time::Duration::from_secs(150);
 
 /// Runs the daemon until SIGTERM or SIGINT.
@@ -78,14 +78,14 @@ pub fn run(config_file: &Path) -> ExitCode {
     limits::raise_open_files();
     let started = Config::load(config_file).map_err(StartError::from).and_then(|config| {
         let runtime = tokio::runtime::Builder::new_multi_thread()
-            // One suffices for thousands of requests a second, and is woken once for what two would be
-            // woken for twice. What may block (the disk, a long file to parse) has threads of its own.
-            // And what is stuck should look stuck: heartbeats that a second thread went on sending
-            // would vouch for a node that does nothing else any more.
+            // One worker handles thousands of requests per second, with half the wake-ups of two. Work that may
+            // block (disk I/O, parsing a large file) runs on separate threads.
+            // A single worker also makes a hang visible: with a second thread still sending heartbeats, a node that
+            // does no other work would appear healthy.
             .worker_threads(1)
             .max_blocking_threads(16)
             .on_thread_start(|| {
-                // `serve` says so if the kernel refuses.
+                // If the kernel refuses, `serve` raises an event.
                 let _ = scheduling::make_real_time();
             })
             .enable_all()
@@ -103,10 +103,11 @@ pub fn run(config_file: &Path) -> ExitCode {
     }
 }
 
-/// The reason for a stop after which the installed program starts.
+/// The shutdown reason after which the installed program is started.
 const RESTART: &str = "`steadfast cluster upgrade`";
 
-/// The packaged unit starts the program again itself, with the settings of the new package.
+/// Replaces this process with the installed program. Under the packaged systemd unit it exits instead, so that systemd
+/// restarts the daemon with the settings of the new package.
 fn start_installed_program() -> ExitCode {
     use std::os::unix::process::CommandExt as _;
     if std::env::var("STEADFAST_RESTART").is_ok_and(|how| how == "exit") {
@@ -114,35 +115,35 @@ fn start_installed_program() -> ExitCode {
     }
     let program = process::installed_program();
     let error = std::process::Command::new(&program).args(std::env::args_os().skip(1)).exec();
-    tracing::error!("cannot start {}: {error}; install it again, and run `steadfast run`", program.display());
+    tracing::error!("could not start {}: {error}; reinstall it and run `steadfast run`", program.display());
     ExitCode::FAILURE
 }
 
-/// Writes the program's log to standard error, as `STEADFAST_LOG` wants it.
+/// Sets up logging to standard error, with the levels from `STEADFAST_LOG`.
 pub fn begin_logging() {
     use tracing_subscriber::filter::{LevelFilter, Targets};
     use tracing_subscriber::prelude::*;
-    // openraft writes an error for every call that was cut short. What of it matters is an event, in words that an
+    // openraft logs an error for every interrupted call. The relevant failures are raised as events, in terms that an
     // administrator understands.
-    let usual = || Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
-    let wanted = std::env::var("STEADFAST_LOG").ok().and_then(|levels| levels.parse().ok());
+    let default_levels = || Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
+    let configured = std::env::var("STEADFAST_LOG").ok().and_then(|levels| levels.parse().ok());
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
-    let log = tracing_subscriber::registry().with(lines).with(wanted.unwrap_or_else(usual));
-    // Fails only if a program that contains this crate has begun logging already.
+    let log = tracing_subscriber::registry().with(lines).with(configured.unwrap_or_else(default_levels));
+    // Fails only if the embedding program has already set up logging.
     let _ = log.try_init();
 }
 
-/// Serves until the daemon is to stop. Returns the reason.
+/// Runs the daemon until it is asked to shut down. Returns the shutdown reason.
 async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'static str, StartError> {
-    // Before anything slow, so that a signal that arrives early is not lost.
+    // Install the handlers before any slow step, so that an early signal is not lost.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let dir = DataDir::take(&config.data_dir)?;
-    let lives = identity::begin_incarnation(&dir)?;
+    let incarnations = identity::begin_incarnation(&dir)?;
     let log = EventLog::open(&dir.events(), config.node.clone())
         .map_err(|source| StartError::Events { path: dir.events(), source })?;
     let plan_record = PlanRecord::open(&dir.plans(), config.node.clone(), Bounds::default(), log.clone())?;
-    let node = Node::new(config, dir, lives, log, plan_record)?;
+    let node = Node::new(config, dir, incarnations, log, plan_record)?;
     let components = component_host::component_node(&node)?;
     node.log.raise(events::DaemonStarted {
         software: SoftwareVersion::current(),
@@ -155,17 +156,17 @@ async fn serve(config: Config, is_real_time: std::io::Result<()>) -> Result<&'st
     let socket = http::local::bind(&node.config.socket)
         .map_err(|source| StartError::Socket { path: node.config.socket.clone(), source })?;
     let router = http::router(node.clone(), components.clone());
-    let doors = http::doors::Doors::default();
+    let limiter = http::doors::Doors::default();
     tokio::spawn(http::local::run(socket, router.clone()));
     for index in 0..node.config.endpoints.len() {
-        let (router, doors) = (router.clone(), doors.clone());
+        let (router, limiter) = (router.clone(), limiter.clone());
         parts::keep_running(&node, "API listener", move |node| {
-            http::listen::run(node, router.clone(), doors.clone(), index)
+            http::listen::run(node, router.clone(), limiter.clone(), index)
         });
     }
     lifecycle::start_parts(&node);
     manage_components(&node, &components);
-    // Nobody listens where there is no systemd.
+    // Without systemd, there is no receiver for the notification.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     let reason = tokio::select! {
         _ = terminate.recv() => "SIGTERM",
@@ -182,12 +183,13 @@ async fn stop_in_order(node: &std::sync::Arc<Node>, reason: &str) {
     }
     if tokio::time::timeout(STOP, lifecycle::stop(node, reason)).await.is_err() {
         tracing::error!(
-            "stopping in order took longer than {STOP:?}; the daemon ends as it is, and nothing is lost"
+            "graceful shutdown did not finish within {}; exiting anyway, without loss of data",
+            model::HumanDuration(STOP)
         );
     }
 }
 
-/// Starts the parts that manage components.
+/// Starts the component management tasks.
 fn manage_components(node: &Arc<Node>, components: &component_manager::Node) {
     keep(node, components, "component watch", components::follow_state);
     keep(node, components, "component reports", components::report_changes);
@@ -198,13 +200,13 @@ fn manage_components(node: &Arc<Node>, components: &component_manager::Node) {
     keep(node, components, "rollout stages", rollouts::take_turns);
 }
 
-/// Keeps a part running that manages components.
+/// Starts a component management task, and restarts it if it fails.
 fn keep<F: Future<Output = ()> + Send + 'static>(
     node: &Arc<Node>,
     components: &component_manager::Node,
     name: &'static str,
-    part: impl Fn(component_manager::Node) -> F + Send + 'static,
+    task: impl Fn(component_manager::Node) -> F + Send + 'static,
 ) {
     let components = components.clone();
-    parts::keep_running(node, name, move |_| part(components.clone()));
+    parts::keep_running(node, name, move |_| task(components.clone()));
 }

@@ -1,4 +1,4 @@
-//! Reading requests: bounded, and refused with a reason.
+//! Request extractors that enforce the size limit and reject invalid input with a descriptive [`Problem`].
 
 use super::problem::Failed;
 use api::{Problem, ProblemKind};
@@ -7,7 +7,7 @@ use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 
-/// A JSON body. The content type is not asked for: what is sent is what counts.
+/// A JSON request body. The `Content-Type` header is ignored.
 #[derive(Debug)]
 pub struct Body<T>(pub T);
 
@@ -17,13 +17,13 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
         let bytes = Bytes::from_request(request, state).await.map_err(|error| {
             Problem::new(
                 ProblemKind::BadRequest,
-                format!("the request's body was not read: {}", error.body_text()),
+                format!("could not read the request body: {}", error.body_text()),
             )
         })?;
         let value = serde_json::from_slice(&bytes).map_err(|error| {
             Problem::new(
                 ProblemKind::BadRequest,
-                format!("the request's body is not what this path takes: {error}"),
+                format!("invalid request body: {error}"),
             )
         })?;
         Ok(Self(value))
@@ -40,17 +40,17 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Query<T> {
         let query = axum::extract::Query::<T>::from_request_parts(parts, state).await.map_err(|error| {
             Problem::new(
                 ProblemKind::BadRequest,
-                format!("the query is not what this path takes: {}", error.body_text()),
+                format!("invalid query string: {}", error.body_text()),
             )
         })?;
         Ok(Self(query.0))
     }
 }
 
-/// Reads a name, an address or the like out of a request.
+/// Parses a request parameter, such as a name or an address.
 ///
 /// # Errors
-/// A [`Problem`] with the type's own words.
+/// Returns a `BadRequest` problem with the message of the parse error.
 pub fn parse<T: std::str::FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, Problem> {
     text.parse().map_err(|error: T::Err| Problem::new(ProblemKind::BadRequest, error.to_string()))
 }

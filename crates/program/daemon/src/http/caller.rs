@@ -1,8 +1,7 @@
-//! The caller of a request, and its rights: nothing is allowed unless a rule here says so.
+//! Authentication and authorization of requests. Everything that no rule here allows is denied.
 //!
-//! Nodes and administrators are different kinds of callers. A node's certificate opens the peer
-//! paths and nothing else; a local user or a credential opens the administrator's paths and
-//! nothing else.
+//! Nodes and administrators are different kinds of callers. A node certificate grants access to the peer routes only.
+//! A local user or a credential grants access to the administrative routes only.
 
 use super::problem::Failed;
 use api::{Problem, ProblemKind};
@@ -19,28 +18,28 @@ use peer_network::tls::secret_hash;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The properties of a connection; the listener puts them into each of its requests.
+/// The properties of a connection. The listener attaches them to each request.
 #[derive(Debug, Clone)]
 pub enum Connection {
-    /// On the local socket.
+    /// A connection to the local socket.
     Local {
-        /// The user at the other end, by the kernel's word.
+        /// The client's user id, as reported by the kernel.
         uid: u32,
     },
-    /// Over TLS.
+    /// A TLS connection.
     Tls {
-        /// The SHA-256 of the certificate that was shown; it chains to the cluster's authority.
+        /// The SHA-256 fingerprint of the client certificate, which chains to the cluster CA.
         certificate: Option<String>,
-        /// Where it comes from.
+        /// The client's address.
         from: SocketAddr,
     },
 }
 
-/// An administrator, or a local user who may act as one.
+/// A caller with the administrator role, which includes authorized local users.
 #[derive(Debug, Clone)]
 pub struct Administrator(pub Actor);
 
-/// A caller with the role operator, or a stronger one.
+/// A caller with at least the operator role.
 #[derive(Debug, Clone)]
 pub struct Operator(pub Actor);
 
@@ -48,20 +47,20 @@ pub struct Operator(pub Actor);
 #[derive(Debug, Clone)]
 pub struct Viewer(pub Actor);
 
-/// The present role of an actor; none if its credential was revoked or has expired.
+/// Returns the current role of an actor, or `None` if its credential was revoked or has expired.
 pub(crate) fn role_of(state: &ClusterState, now: Timestamp, actor: &Actor) -> Option<Role> {
     match actor {
         Actor::Credential(name) => state
             .credentials
             .get(name)
-            .filter(|it| it.expires.is_none_or(|expires| now < expires))
-            .map(|it| it.role),
+            .filter(|credential| credential.expires.is_none_or(|expires| now < expires))
+            .map(|credential| credential.role),
         Actor::Local { .. } => Some(Role::Administrator),
         Actor::Node(_) => None,
     }
 }
 
-/// Refuses an actor whose role is weaker than `needed`, with an event that names the request.
+/// Rejects an actor whose role is lower than `needed`, and raises an event that names the request.
 pub(crate) fn require_role(node: &Node, actor: &Actor, needed: Role, request: &str) -> Result<(), Problem> {
     let role = role_of(&node.state(), clock::wall(), actor);
     if role >= Some(needed) {
@@ -69,30 +68,30 @@ pub(crate) fn require_role(node: &Node, actor: &Actor, needed: Role, request: &s
     }
     node.log.raise(events::CallerNotAuthorized { caller: actor.to_string(), request: request.to_owned() });
     let (has, needed) = (role.map_or("none", Role::as_str), needed.as_str());
-    let text = format!("{actor} has the role {has}, and `{request}` needs the role {needed}");
+    let text = format!("`{request}` requires the {needed} role, but the role of {actor} is {has}");
     Err(Problem::new(ProblemKind::Forbidden, text)
         .next(format!("on a member: steadfast credential create NAME --role {needed}")))
 }
 
-/// A member, in the life of it that this node listens to.
+/// A cluster member whose request comes from the incarnation that this node currently accepts.
 #[derive(Debug, Clone)]
 pub struct Peer {
-    /// Its number.
+    /// The member's node id.
     pub id: NodeId,
-    /// Its name.
+    /// The member's name.
     pub name: NodeName,
-    /// Where it asks from.
+    /// The source address of the request.
     pub from: SocketAddr,
 }
 
-/// A member, in whichever life.
+/// A cluster member, whose incarnation has not been checked.
 #[derive(Debug, Clone)]
 pub struct AnyLife(pub Peer);
 
 fn connection(parts: &Parts) -> Result<Connection, Failed> {
-    // Each listener adds it; without it nobody is anybody.
-    let nobody = || Problem::new(ProblemKind::Internal, "the listener did not say who is connected");
-    Ok(parts.extensions.get::<Connection>().cloned().ok_or_else(nobody)?)
+    // Every listener attaches this extension. Without it, the caller cannot be authenticated.
+    let unidentified = || Problem::new(ProblemKind::Internal, "the listener did not identify the client");
+    Ok(parts.extensions.get::<Connection>().cloned().ok_or_else(unidentified)?)
 }
 
 fn authorized(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, Failed> {
@@ -101,10 +100,10 @@ fn authorized(node: &Node, parts: &Parts, needed: Role) -> Result<Actor, Failed>
         Connection::Tls { certificate, from } => remote(node, certificate.as_deref(), from, parts)?,
     };
     require_role(node, &actor, needed, &format!("{} {}", parts.method, parts.uri.path()))?;
-    if let Some(place) = parts.extensions.get::<Arc<super::doors::Place>>() {
-        place.move_to_users();
+    if let Some(slot) = parts.extensions.get::<Arc<super::doors::Place>>() {
+        slot.move_to_users();
     }
-    // Not before: the revision is no stranger's business.
+    // Checked after authorization, so that the revision is not disclosed to unauthorized callers.
     node_runtime::expected_revision::check(&node.state())?;
     Ok(actor)
 }
@@ -130,7 +129,7 @@ fn local(node: &Node, uid: u32, parts: &Parts) -> Result<Actor, Failed> {
         caller: format!("uid {uid} on the local socket"),
         request: format!("{} {}", parts.method, parts.uri.path()),
     });
-    let text = format!("user {uid} may not administer this node: only root and the daemon's own user may");
+    let text = format!("permission denied for uid {uid}: only root and the daemon's user may administer this node");
     Err(Problem::new(ProblemKind::Forbidden, text).next("sudo steadfast …").into())
 }
 
@@ -142,7 +141,7 @@ fn remote(node: &Node, certificate: Option<&str>, from: SocketAddr, parts: &Part
         .and_then(|value| value.strip_prefix("Bearer "))
         .map(|token| secret_hash(token.trim().as_bytes()));
     let found = state.credentials.iter().find(|(_, credential)| match &credential.kind {
-        // Hashes are compared, not secrets, so the comparison's duration tells nothing of a secret.
+        // Hashes are compared instead of secrets, so the timing of the comparison reveals nothing about a secret.
         CredentialKind::Token { hash } => token_hash.as_ref() == Some(hash),
         CredentialKind::Certificate { fingerprint } => certificate == Some(fingerprint.as_str()),
     });
@@ -151,17 +150,17 @@ fn remote(node: &Node, certificate: Option<&str>, from: SocketAddr, parts: &Part
             Ok(Actor::Credential(CredentialName::clone(name)))
         }
         Some((name, _)) => Err(unauthenticated(node, from, &format!("credential {name} has expired"))),
-        None if certificate.is_some_and(|shown| matches!(node.book.holder(shown), Holder::Member(..))) => {
+        None if certificate.is_some_and(|fingerprint| matches!(node.book.holder(fingerprint), Holder::Member(..))) => {
             node.log.raise(events::CallerNotAuthorized {
-                caller: format!("a node's certificate, from {}", from.ip()),
+                caller: format!("a node certificate from {}", from.ip()),
                 request: format!("{} {}", parts.method, parts.uri.path()),
             });
-            let text = "a node's certificate does not administer a cluster";
+            let text = "a node certificate cannot be used to administer the cluster";
             Err(Problem::new(ProblemKind::Forbidden, text).next("steadfast credential create NAME").into())
         }
-        None if token_hash.is_some() => Err(unauthenticated(node, from, "the API token is not known")),
-        None if certificate.is_some() => Err(unauthenticated(node, from, "the certificate is not known")),
-        None => Err(unauthenticated(node, from, "neither an API token nor a client certificate was shown")),
+        None if token_hash.is_some() => Err(unauthenticated(node, from, "unknown API token")),
+        None if certificate.is_some() => Err(unauthenticated(node, from, "unknown client certificate")),
+        None => Err(unauthenticated(node, from, "no API token or client certificate was presented")),
     }
 }
 
@@ -180,11 +179,11 @@ pub(super) fn unauthenticated(node: &Node, from: SocketAddr, reason: &str) -> Fa
         .into()
 }
 
-/// A witness votes, and neither changes nor reads anything.
+/// Rejects a request from a witness. A witness only votes; it may neither read nor change cluster data.
 fn refuse_witness(node: &Node, name: &NodeName, parts: &Parts) -> Failed {
     let request = format!("{} {}", parts.method, parts.uri.path());
     node.log.raise(events::CallerNotAuthorized { caller: format!("witness {name}"), request });
-    Problem::new(ProblemKind::Forbidden, format!("{name} is a witness, which may do no more than vote"))
+    Problem::new(ProblemKind::Forbidden, format!("{name} is a witness and is only permitted to vote"))
         .into()
 }
 
@@ -192,7 +191,7 @@ impl FromRequestParts<Arc<Node>> for AnyLife {
     type Rejection = Failed;
     async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, Failed> {
         let Connection::Tls { certificate: Some(certificate), from } = connection(parts)? else {
-            let text = "only a member's certificate opens this path";
+            let text = "this endpoint requires the certificate of a cluster member";
             return Err(Problem::new(ProblemKind::Unauthenticated, text).into());
         };
         match node.book.holder(&certificate) {
@@ -213,13 +212,13 @@ impl FromRequestParts<Arc<Node>> for AnyLife {
                 }
                 let text = format!("node {name} was evicted from this cluster");
                 Err(Problem::new(ProblemKind::Evicted, text)
-                    .next("on a member: steadfast token create; then here: steadfast join ADDRESS --token -")
+                    .next("on a member: steadfast token create; then on this node: steadfast join ADDRESS --token -")
                     .into())
             }
             Holder::Unknown => {
                 node_runtime::hello::introduce(node, &certificate, from.ip());
                 let text = format!(
-                    "this certificate is not known here yet; {} asks the members it knows",
+                    "{} does not know this certificate yet and is querying the other members",
                     node.name()
                 );
                 Err(Problem::new(ProblemKind::Unauthenticated, text).into())
@@ -232,15 +231,15 @@ impl FromRequestParts<Arc<Node>> for Peer {
     type Rejection = Failed;
     async fn from_request_parts(parts: &mut Parts, node: &Arc<Node>) -> Result<Self, Failed> {
         let AnyLife(peer) = AnyLife::from_request_parts(parts, node).await?;
-        let life = parts.headers.get(INCARNATION).and_then(|value| value.to_str().ok());
-        let life: Option<Incarnation> = life.and_then(|text| text.parse().ok());
+        let incarnation = parts.headers.get(INCARNATION).and_then(|value| value.to_str().ok());
+        let incarnation: Option<Incarnation> = incarnation.and_then(|text| text.parse().ok());
         let now = clock::moment();
-        let heard = life.is_some_and(|life| node.incarnations(|lives| lives.heard(now, peer.id, life)));
-        if heard {
+        let is_accepted = incarnation.is_some_and(|incarnation| node.incarnations(|incarnations| incarnations.heard(now, peer.id, incarnation)));
+        if is_accepted {
             node.third_vote.note_contact();
             return Ok(peer);
         }
-        let text = format!("another life of {} is listened to; say hello first", peer.name);
+        let text = format!("a different incarnation of {} is registered; send a hello request first", peer.name);
         Err(Problem::new(ProblemKind::Conflict, text).into())
     }
 }

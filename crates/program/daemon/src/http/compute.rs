@@ -1,12 +1,12 @@
-//! Runs the computations of requests beside the thread that carries heartbeats, a few at a time.
+//! Runs CPU-bound request work off the heartbeat thread, with limited concurrency.
 //!
-//! The planner takes its thread from the same small pool, so that a hundred open pages must not fill it.
+//! The planner uses the same small thread pool, so a hundred open console pages must not exhaust it.
 
 use api::Problem;
 use node_runtime::problems::internal;
 use tokio::sync::Semaphore;
 
-/// For work of milliseconds, such as a page.
+/// Runs work that takes milliseconds, such as rendering a page.
 pub(crate) async fn brief<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
@@ -14,7 +14,7 @@ pub(crate) async fn brief<T: Send + 'static>(
     in_turn(&TURNS, work).await
 }
 
-/// For work that makes a plan for each group or resource, and may take seconds.
+/// Runs work that may take seconds, such as computing a plan for each group or resource.
 pub(crate) async fn lengthy<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
@@ -23,14 +23,14 @@ pub(crate) async fn lengthy<T: Send + 'static>(
 }
 
 async fn in_turn<T: Send + 'static>(
-    turns: &'static Semaphore,
+    permits: &'static Semaphore,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let turn = turns.acquire().await;
+    let permit = permits.acquire().await;
     let done = scheduling::run_ordinary(move || {
-        // Held by the work, which goes on if its client leaves.
-        let _turn = turn;
+        // The closure holds the permit, because the work continues if the client disconnects.
+        let _permit = permit;
         work()
     });
-    done.await.map_err(|error| internal("a computation", &error))
+    done.await.map_err(|error| internal("a background computation failed", &error))
 }

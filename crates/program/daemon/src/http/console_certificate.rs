@@ -1,5 +1,5 @@
-//! The certificate that browsers are shown: the administrator's, or one of the cluster's authority with this node's
-//! addresses. Members and command lines ask for another server name, and get the node's own certificate.
+//! The server certificate for browsers: either supplied by the administrator, or issued by the cluster CA for this
+//! node's addresses. Members and the CLI request a different server name (SNI) and receive the node certificate.
 
 use node_data::clock;
 use node_runtime::Node;
@@ -10,21 +10,21 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A replaced file is in use after so long.
+/// The time after which a replaced certificate file takes effect.
 const RELOAD: Duration = Duration::from_secs(10);
 
-/// A month before it expires.
+/// The age at which an issued certificate is renewed, one month before it expires.
 const RENEW_AFTER_MS: u64 = 334 * 86_400_000;
 
 /// A certificate that is ready for use.
 #[derive(Clone)]
 pub(crate) struct ConsoleCertificate {
     pub(crate) listener: Arc<ServerConfig>,
-    /// SHA-256, hexadecimal.
+    /// The SHA-256 fingerprint, in hexadecimal.
     pub(crate) fingerprint: String,
 }
 
-/// The certificate, or the reason for which there is none.
+/// Returns the console certificate, or the reason why none is available.
 pub(crate) async fn current(node: &Arc<Node>) -> Result<ConsoleCertificate, String> {
     static LOADED: tokio::sync::Mutex<Option<(Instant, ConsoleCertificate)>> =
         tokio::sync::Mutex::const_new(None);
@@ -40,14 +40,14 @@ pub(crate) async fn current(node: &Arc<Node>) -> Result<ConsoleCertificate, Stri
 }
 
 fn load(node: &Node) -> Result<ConsoleCertificate, String> {
-    let cluster = node.state().cluster.clone().ok_or("this node belongs to no cluster")?;
+    let cluster = node.state().cluster.clone().ok_or("this node is not a member of a cluster")?;
     let parse = |pem: &str| -> Result<_, tls::TlsError> {
         let fingerprint = tls::fingerprint(&tls::certificate(pem)?);
         Ok(ConsoleCertificate { listener: tls::serve::console(pem, &cluster.ca_certificate)?, fingerprint })
     };
     if let Some(path) = &node.config.console_certificate {
         let failed = |error: &dyn std::fmt::Display| {
-            format!("{} needs a certificate and its key in PEM: {error}", path.display())
+            format!("could not load a PEM certificate and key from {}: {error}", path.display())
         };
         return parse(&std::fs::read_to_string(path).map_err(|error| failed(&error))?)
             .map_err(|error| failed(&error));
@@ -57,22 +57,22 @@ fn load(node: &Node) -> Result<ConsoleCertificate, String> {
     names.extend(node.config.endpoints.iter().map(|endpoint| endpoint.0.ip().to_string()));
     let (path, now) = (node.dir.path().join("console.pem"), clock::wall());
     let heading = format!("{} for {}, made at ", cluster.id, names.join(" "));
-    let kept = std::fs::read_to_string(&path).ok().filter(|text| is_current(text, &heading, now.unix_ms()));
-    if let Some(certificate) = kept.and_then(|text| parse(&text).ok()) {
+    let stored = std::fs::read_to_string(&path).ok().filter(|text| is_current(text, &heading, now.unix_ms()));
+    if let Some(certificate) = stored.and_then(|text| parse(&text).ok()) {
         return Ok(certificate);
     }
     let issuer = authority::Pair { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
     let pair =
         authority::issue_console(&issuer, node.name(), names, now).map_err(|error| error.to_string())?;
     let text = format!("{heading}{}\n{}{}", now.unix_ms(), pair.certificate, pair.key.expose_secret());
-    // Kept, so that the fingerprint which a browser has accepted outlasts a restart.
+    // Stored on disk, so that the fingerprint that a browser has accepted survives a restart.
     let file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
     file.and_then(|mut file| file.write_all(text.as_bytes()))
-        .map_err(|error| format!("{}: {error}", path.display()))?;
+        .map_err(|error| format!("could not write {}: {error}", path.display()))?;
     parse(&text).map_err(|error| error.to_string())
 }
 
-/// Whether a kept certificate is for this cluster and these names, and not due for renewal.
+/// Returns whether a stored certificate matches this cluster and these names, and is not due for renewal.
 fn is_current(text: &str, heading: &str, now_ms: u64) -> bool {
     let made_ms = text.strip_prefix(heading).and_then(|rest| rest.lines().next()?.parse().ok());
     made_ms.and_then(|made_ms| now_ms.checked_sub(made_ms)).is_some_and(|age_ms| age_ms < RENEW_AFTER_MS)
@@ -84,10 +84,10 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_when_it_is_old_from_the_future_or_for_other_names() {
-        let kept = "n1, made at 1000\nPEM";
-        assert!(is_current(kept, "n1, made at ", 999 + RENEW_AFTER_MS));
-        assert!(!is_current(kept, "n1, made at ", 1000 + RENEW_AFTER_MS));
-        assert!(!is_current(kept, "n1, made at ", 999));
-        assert!(!is_current(kept, "n2, made at ", 1000));
+        let stored = "n1, made at 1000\nPEM";
+        assert!(is_current(stored, "n1, made at ", 999 + RENEW_AFTER_MS));
+        assert!(!is_current(stored, "n1, made at ", 1000 + RENEW_AFTER_MS));
+        assert!(!is_current(stored, "n1, made at ", 999));
+        assert!(!is_current(stored, "n2, made at ", 1000));
     }
 }

@@ -1,25 +1,25 @@
-//! How many connections are let in, and whom they may crowd out.
+//! Limits the number of unauthenticated connections, and decides which connection to evict.
 //!
-//! Anybody can open connections and say nothing. So strangers share a fixed number of places; one
-//! more, and the oldest stranger is shown out. Connections from members' addresses have places of
-//! their own, which no stranger elsewhere can take; and a connection that has proven to be a
-//! member's leaves both rooms, so that not even a program on a member's host can crowd it out.
+//! Any client can open connections and send nothing. Unauthenticated connections therefore share a pool of fixed size,
+//! and the oldest is closed when the pool overflows. Connections from member addresses have a separate pool, which
+//! clients at other addresses cannot fill. A connection that has authenticated as a member leaves the pools, so that
+//! not even a program on a member's host can evict it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::task::AbortHandle;
 
-/// Places for strangers: joining nodes, remote administrators, and whoever knocks.
+/// The pool size for unauthenticated connections: joining nodes, remote administrators and unknown clients.
 pub const MOST_STRANGERS: usize = 256;
 
-/// Places for connections from members' addresses that have not proven anything yet: a few for each
-/// of hundreds of nodes that all come back at once.
+/// The pool size for connections from member addresses that have not authenticated yet. It allows a few connections
+/// for each of several hundred nodes that reconnect at the same time.
 pub const MOST_FROM_MEMBERS: usize = 2_048;
 
-/// Places for callers who have shown a credential or a session. Further ones stay among the strangers.
+/// The pool size for callers with a valid credential or session. Additional ones stay in the unauthenticated pool.
 const MOST_USERS: usize = 1_024;
 
-/// The connections that have a place, oldest first; the task is absent until the connection is served.
+/// The connections in one pool by slot number, oldest first. The task is `None` until it has been registered.
 type Room = BTreeMap<u64, Option<AbortHandle>>;
 
 #[derive(Default)]
@@ -30,11 +30,11 @@ struct Inside {
     users: Room,
 }
 
-/// The connections that are inside.
+/// Tracks open connections and evicts the oldest when a pool overflows.
 #[derive(Clone, Default)]
 pub struct Doors(Arc<Mutex<Inside>>);
 
-/// A place, given up when it is dropped.
+/// A connection's slot in a pool. Dropping it releases the slot.
 pub struct Place {
     doors: Doors,
     number: u64,
@@ -45,29 +45,29 @@ impl Doors {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a place. `from_member`: it comes from a member's address.
+    /// Allocates a slot. `from_member` is true if the connection comes from a member's address.
     #[must_use]
     pub fn place(&self, from_member: bool) -> Place {
-        let mut inside = self.inside();
-        inside.next += 1;
-        let number = inside.next;
-        let room = if from_member { &mut inside.from_members } else { &mut inside.strangers };
-        room.insert(number, None);
+        let mut pools = self.inside();
+        pools.next += 1;
+        let number = pools.next;
+        let pool = if from_member { &mut pools.from_members } else { &mut pools.strangers };
+        pool.insert(number, None);
         Place { doors: self.clone(), number }
     }
 
-    /// Names the task that sits in a place. Returns whether somebody else had to leave for it.
+    /// Registers the task that serves a slot. Returns whether the oldest connection was evicted to make room.
     pub fn seat(&self, number: u64, task: AbortHandle) -> bool {
-        let inside = &mut *self.inside();
-        let rooms = [(&mut inside.strangers, MOST_STRANGERS), (&mut inside.from_members, MOST_FROM_MEMBERS)];
-        for (room, most) in rooms {
-            // It may have left, or proven itself, already.
-            let Some(seat) = room.get_mut(&number) else { continue };
-            *seat = Some(task);
-            if room.len() <= most {
+        let pools = &mut *self.inside();
+        let limits = [(&mut pools.strangers, MOST_STRANGERS), (&mut pools.from_members, MOST_FROM_MEMBERS)];
+        for (pool, capacity) in limits {
+            // The connection may already have closed or authenticated.
+            let Some(entry) = pool.get_mut(&number) else { continue };
+            *entry = Some(task);
+            if pool.len() <= capacity {
                 return false;
             }
-            if let Some((_, Some(oldest))) = room.pop_first() {
+            if let Some((_, Some(oldest))) = pool.pop_first() {
                 oldest.abort();
             }
             return true;
@@ -77,27 +77,27 @@ impl Doors {
 }
 
 impl Place {
-    /// Its number, for [`Doors::seat`].
+    /// Returns the slot number, for [`ConnectionLimiter::register_task`].
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Who sits here has proven to be a member: from now on nobody takes its place.
+    /// Removes the connection from all pools, so that it cannot be evicted. Used for authenticated members.
     pub fn is_a_member_s(&self) {
-        let mut inside = self.doors.inside();
-        inside.strangers.remove(&self.number);
-        inside.from_members.remove(&self.number);
-        inside.users.remove(&self.number);
+        let mut pools = self.doors.inside();
+        pools.strangers.remove(&self.number);
+        pools.from_members.remove(&self.number);
+        pools.users.remove(&self.number);
     }
 
-    /// Keeps strangers from taking the place of a caller who has shown a credential or a session.
+    /// Moves the connection to the pool for authenticated users, where unauthenticated clients cannot evict it.
     pub fn move_to_users(&self) {
-        let mut inside = self.doors.inside();
-        if inside.users.len() < MOST_USERS
-            && let Some(task) = inside.strangers.remove(&self.number)
+        let mut pools = self.doors.inside();
+        if pools.users.len() < MOST_USERS
+            && let Some(task) = pools.strangers.remove(&self.number)
         {
-            inside.users.insert(self.number, task);
+            pools.users.insert(self.number, task);
         }
     }
 }
@@ -113,47 +113,47 @@ mod tests {
     use super::*;
     use tokio::task::JoinHandle;
 
-    /// Sits down for ever; proves to be a member's if it says so.
-    fn sit(doors: &Doors, from_member: bool, proves: bool) -> JoinHandle<()> {
-        let place = doors.place(from_member);
-        let number = place.number();
-        if proves {
-            place.is_a_member_s();
+    /// Opens a connection that never closes. If `is_authenticated`, it is marked as a member's connection.
+    fn sit(limiter: &Doors, from_member: bool, is_authenticated: bool) -> JoinHandle<()> {
+        let slot = limiter.place(from_member);
+        let number = slot.number();
+        if is_authenticated {
+            slot.is_a_member_s();
         }
         let task = tokio::spawn(async move {
-            let _place = place;
+            let _slot = slot;
             std::future::pending::<()>().await;
         });
-        doors.seat(number, task.abort_handle());
+        limiter.seat(number, task.abort_handle());
         task
     }
 
     #[tokio::test]
     async fn the_oldest_stranger_leaves_and_members_stay() {
-        let doors = Doors::default();
-        let member = sit(&doors, true, false);
-        let first = sit(&doors, false, false);
-        let rest: Vec<_> = (0..MOST_STRANGERS).map(|_| sit(&doors, false, false)).collect();
+        let limiter = Doors::default();
+        let member = sit(&limiter, true, false);
+        let first = sit(&limiter, false, false);
+        let rest: Vec<_> = (0..MOST_STRANGERS).map(|_| sit(&limiter, false, false)).collect();
         assert!(first.await.unwrap_err().is_cancelled());
         assert!(rest.iter().all(|task| !task.is_finished()) && !member.is_finished());
     }
 
     #[tokio::test]
     async fn strangers_do_not_crowd_out_a_user() {
-        let doors = Doors::default();
-        let (place, user) = (doors.place(false), tokio::spawn(std::future::pending::<()>()));
-        doors.seat(place.number(), user.abort_handle());
-        place.move_to_users();
-        let mut strangers: Vec<_> = (0..=MOST_STRANGERS).map(|_| sit(&doors, false, false)).collect();
-        assert!(strangers.remove(0).await.unwrap_err().is_cancelled() && !user.is_finished());
+        let limiter = Doors::default();
+        let (slot, user) = (limiter.place(false), tokio::spawn(std::future::pending::<()>()));
+        limiter.seat(slot.number(), user.abort_handle());
+        slot.move_to_users();
+        let mut unauthenticated: Vec<_> = (0..=MOST_STRANGERS).map(|_| sit(&limiter, false, false)).collect();
+        assert!(unauthenticated.remove(0).await.unwrap_err().is_cancelled() && !user.is_finished());
     }
 
     #[tokio::test]
     async fn who_has_proven_to_be_a_member_is_not_crowded_out_from_its_own_address_either() {
-        let doors = Doors::default();
-        let member = sit(&doors, true, true);
-        let first = sit(&doors, true, false);
-        let rest: Vec<_> = (0..MOST_FROM_MEMBERS).map(|_| sit(&doors, true, false)).collect();
+        let limiter = Doors::default();
+        let member = sit(&limiter, true, true);
+        let first = sit(&limiter, true, false);
+        let rest: Vec<_> = (0..MOST_FROM_MEMBERS).map(|_| sit(&limiter, true, false)).collect();
         assert!(first.await.unwrap_err().is_cancelled());
         assert!(rest.iter().all(|task| !task.is_finished()) && !member.is_finished());
     }

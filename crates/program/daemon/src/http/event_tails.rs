@@ -1,4 +1,4 @@
-//! The latest events of every node, fetched once for all pages and streams of this one.
+//! Caches the latest events of every node, so that all pages and streams on this node share one fetch.
 
 use super::routes::events::own_events;
 use api::EventQuery;
@@ -10,23 +10,23 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A node is asked at most so often, however many listen.
+/// The minimum interval between two fetches from a node, regardless of the number of readers.
 const FRESH: Duration = Duration::from_millis(90);
 
-/// How long another node may take.
+/// The timeout of a request to another node.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// How long a reader waits for answers. Later ones are kept for the next reader.
+/// How long a reader waits for responses. Later responses are cached for the next reader.
 const PATIENCE: Duration = Duration::from_millis(40);
 
-/// Events that are kept of each node.
+/// The number of events that are cached for each node.
 pub(crate) const TAIL: u32 = 1_000;
 
 #[derive(Default)]
 struct Tail {
-    /// Oldest first, without a gap. Shared, so that no lock is held while they are read.
+    /// Consecutive events, oldest first. Shared, so that readers do not hold the lock.
     events: Arc<Vec<Arc<EventRecord>>>,
-    /// A new life may have a new log.
+    /// The incarnation that the events were fetched from. A new incarnation may have a new event log.
     incarnation: Option<Incarnation>,
     asked: Option<Instant>,
     is_pending: bool,
@@ -41,14 +41,14 @@ impl EventTails {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The tail of each node, as fresh as it can be had at once.
+    /// Refreshes stale tails, waits at most `READER_WAIT_MAX` for the responses, and returns each node's tail.
     pub(crate) async fn current(&self, node: &Arc<Node>) -> BTreeMap<NodeId, Arc<Vec<Arc<EventRecord>>>> {
         let state = node.state();
         let mut fetches = Vec::new();
         for (id, record) in state.nodes.iter().filter(|(id, _)| node.is_up(**id)) {
             let mut tails = self.lock();
             let tail = tails.entry(*id).or_default();
-            if tail.is_pending || tail.asked.is_some_and(|asked| asked.elapsed() < FRESH) {
+            if tail.is_pending || tail.asked.is_some_and(|fetched_at| fetched_at.elapsed() < FRESH) {
                 continue;
             }
             if tail.incarnation != record.incarnation {

@@ -1,4 +1,4 @@
-//! `?if_revision=N`, which every route that changes something takes.
+//! The `?if_revision=N` precondition, which every modifying route accepts.
 
 use super::body::Query;
 use axum::extract::Request;

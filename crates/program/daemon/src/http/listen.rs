@@ -1,7 +1,7 @@
-//! Serving one of this node's addresses: TCP for the API and the peers, UDP for heartbeats.
+//! Listens on one of this node's addresses: TCP for the API and peer requests, UDP for heartbeats.
 //!
-//! An address that is not there (a cable is out, an interface comes later) is tried again every
-//! second, and the others serve meanwhile: a node must come up with whatever network it has.
+//! If the address is unavailable (a cable is unplugged, an interface appears late), binding is retried every second
+//! while the other addresses are served. A node must start with whichever networks it has.
 
 use super::caller::Connection;
 use super::doors::{Doors, Place};
@@ -22,29 +22,29 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// How long a client may take for its TLS handshake.
+/// The time allowed for a client's TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(3);
 
-/// How long a client may take to send a request's head.
+/// The time allowed for a client to send the request headers.
 const HEAD: Duration = Duration::from_secs(10);
 
-/// Between two attempts to serve an address.
+/// The delay between attempts to bind an address.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Serves the address in place `index` of the node's endpoints, for ever.
-pub async fn run(node: Arc<Node>, router: Router, doors: Doors, index: usize) {
+/// Serves the node's endpoint at `index`. Never returns.
+pub async fn run(node: Arc<Node>, router: Router, limiter: Doors, index: usize) {
     let endpoint = node.config.endpoints[index];
-    let mut told: Option<String> = None;
+    let mut last_reported: Option<String> = None;
     loop {
         let problem = match bind(endpoint).await {
             Ok((tcp, udp)) => {
-                if told.take().is_some() {
+                if last_reported.take().is_some() {
                     node.log.raise(events::InterfaceServed { address: endpoint });
                 }
                 let udp = Arc::new(udp);
                 *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = Some(udp.clone());
                 let problem = tokio::select! {
-                    problem = accept(&node, &router, &doors, &tcp) => problem,
+                    problem = accept(&node, &router, &limiter, &tcp) => problem,
                     problem = heartbeat::listen(node.clone(), udp) => problem,
                 };
                 *node.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -52,9 +52,9 @@ pub async fn run(node: Arc<Node>, router: Router, doors: Doors, index: usize) {
             }
             Err(problem) => problem.to_string(),
         };
-        if told.as_ref() != Some(&problem) {
+        if last_reported.as_ref() != Some(&problem) {
             node.log.raise(events::InterfaceFailed { address: endpoint, problem: problem.clone() });
-            told = Some(problem);
+            last_reported = Some(problem);
         }
         tokio::time::sleep(AGAIN).await;
     }
@@ -64,12 +64,12 @@ async fn bind(endpoint: Endpoint) -> io::Result<(TcpListener, UdpSocket)> {
     Ok((TcpListener::bind(endpoint.0).await?, UdpSocket::bind(endpoint.0).await?))
 }
 
-async fn accept(node: &Arc<Node>, router: &Router, doors: &Doors, listener: &TcpListener) -> io::Error {
-    let crowded = PerSource::default();
+async fn accept(node: &Arc<Node>, router: &Router, limiter: &Doors, listener: &TcpListener) -> io::Error {
+    let evictions = PerSource::default();
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
-            // A client that is gone again, or no file descriptor left: neither ends the listener.
+            // Neither an aborted connection nor a lack of file descriptors (ENFILE, EMFILE) stops the listener.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
             Err(error) if matches!(error.raw_os_error(), Some(23 | 24)) => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -79,16 +79,16 @@ async fn accept(node: &Arc<Node>, router: &Router, doors: &Doors, listener: &Tcp
         };
         let from_member =
             node.book.members().iter().any(|m| m.endpoints.iter().any(|e| e.0.ip() == from.ip()));
-        let place = doors.place(from_member);
-        let number = place.number();
+        let slot = limiter.place(from_member);
+        let number = slot.number();
         let (node2, router) = (node.clone(), router.clone());
         let task =
-            tokio::spawn(async move { connection(node2, router, stream, from, Arc::new(place)).await });
-        if doors.seat(number, task.abort_handle())
-            && let Some(count) = crowded.count(from.ip())
+            tokio::spawn(async move { connection(node2, router, stream, from, Arc::new(slot)).await });
+        if limiter.seat(number, task.abort_handle())
+            && let Some(count) = evictions.count(from.ip())
         {
             let problem =
-                "too many connections that have not proven who they are; the oldest was closed".to_owned();
+                "too many unauthenticated connections; the oldest was closed".to_owned();
             node.log.raise(events::ConnectionsRefused { count, from: from.ip().to_string(), problem });
         }
     }
@@ -104,7 +104,7 @@ async fn handshake(node: &Arc<Node>, stream: TcpStream) -> io::Result<TlsStream<
     start.into_stream(listener).await
 }
 
-async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: SocketAddr, place: Arc<Place>) {
+async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: SocketAddr, slot: Arc<Place>) {
     let _ = stream.set_nodelay(true);
     notice_the_dead(&stream);
     let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE, handshake(&node, stream)).await else {
@@ -113,15 +113,15 @@ async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: So
     let certificate =
         stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
     let is_member =
-        certificate.as_ref().is_some_and(|shown| matches!(node.book.holder(shown), Holder::Member(..)));
+        certificate.as_ref().is_some_and(|fingerprint| matches!(node.book.holder(fingerprint), Holder::Member(..)));
     if is_member {
-        place.is_a_member_s();
+        slot.is_a_member_s();
     }
-    let service = super::service(router, Connection::Tls { certificate, from }, Some(place));
+    let service = super::service(router, Connection::Tls { certificate, from }, Some(slot));
     let mut server = auto::Builder::new(TokioExecutor::new());
-    // A member's connections wait, open, for its next call; anybody else's time for a request is limited.
-    let head = (!is_member).then_some(HEAD);
-    server.http1().timer(TokioTimer::new()).header_read_timeout(head);
+    // A member's connections stay open between requests. All other clients must send a request within the timeout.
+    let header_timeout = (!is_member).then_some(HEAD);
+    server.http1().timer(TokioTimer::new()).header_read_timeout(header_timeout);
     server
         .http2()
         .timer(TokioTimer::new())
@@ -130,12 +130,12 @@ async fn connection(node: Arc<Node>, router: Router, stream: TcpStream, from: So
         .keep_alive_interval(Duration::from_secs(10))
         .keep_alive_timeout(Duration::from_secs(10));
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, %from, "a connection ended");
+        tracing::debug!(%error, %from, "connection closed with an error");
     }
 }
 
-/// A peer that lost its power closes nothing: its connections, on which nothing is under way, would stay
-/// open for ever. The kernel asks after ten silent seconds, and twice more.
+/// Enables TCP keepalive. A peer that loses power does not close its connections, so idle ones would stay open forever.
+/// The kernel starts probing after 10 s of silence, and gives up after two unanswered probes.
 fn notice_the_dead(stream: &TcpStream) {
     use rustix::net::sockopt;
     const SILENCE: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! The local socket: who is at the other end, the kernel says.
+//! The local Unix socket. Clients are identified by the peer credentials that the kernel reports.
 
 use super::caller::Connection;
 use axum::Router;
@@ -12,23 +12,23 @@ use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 
-/// How many local connections of root and of the daemon's own user are served at a time.
+/// The maximum number of concurrent connections from root and the daemon's own user.
 const MOST: usize = 256;
 
-/// How many of all other users, who get no more than a refusal: one more is hung up on.
+/// The maximum for all other users, whose requests are always rejected. Additional connections are closed.
 const MOST_OTHERS: usize = 32;
 
-/// Binds the socket. A file that a dead daemon left behind is replaced; that no other daemon is
-/// alive on this data directory, its lock has made sure.
+/// Binds the socket, replacing a stale socket file. The lock on the data directory guarantees that no other daemon is
+/// running with the same data directory.
 ///
 /// # Errors
-/// If the path cannot be used, or another process still answers there.
+/// Fails if the path cannot be used or another process is listening on it.
 pub fn bind(path: &Path) -> io::Result<UnixListener> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+    if let Some(dir) = path.parent() {
+        std::fs::create_dir_all(dir)?;
     }
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
-        let text = "another process answers on it; give each daemon its own `socket`";
+        let text = "another process is listening on the socket; each daemon needs its own `socket`";
         return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
     }
     match std::fs::remove_file(path) {
@@ -36,16 +36,16 @@ pub fn bind(path: &Path) -> io::Result<UnixListener> {
         _ => {}
     }
     let listener = UnixListener::bind(path)?;
-    // Everybody may knock, so that everybody gets a clear answer; who may act is decided by user.
+    // Any user may connect, so that unauthorized users get a clear error. Requests are authorized by uid.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))?;
     Ok(listener)
 }
 
-/// Serves the socket, for ever. Those who may act wait for each other; those who may not cannot
-/// make them wait.
+/// Serves the socket. Never returns. Authorized users queue for a connection slot; other users have separate slots and
+/// cannot delay them.
 pub async fn run(listener: UnixListener, router: Router) {
-    let own = rustix::process::geteuid().as_raw();
-    let [places, others] = [MOST, MOST_OTHERS].map(|most| Arc::new(Semaphore::new(most)));
+    let own_uid = rustix::process::geteuid().as_raw();
+    let [authorized_slots, other_slots] = [MOST, MOST_OTHERS].map(|capacity| Arc::new(Semaphore::new(capacity)));
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -53,15 +53,15 @@ pub async fn run(listener: UnixListener, router: Router) {
         };
         let Ok(peer) = stream.peer_cred() else { continue };
         let uid = peer.uid();
-        let place = if uid == 0 || uid == own {
-            places.clone().acquire_owned().await.ok()
+        let slot = if uid == 0 || uid == own_uid {
+            authorized_slots.clone().acquire_owned().await.ok()
         } else {
-            others.clone().try_acquire_owned().ok()
+            other_slots.clone().try_acquire_owned().ok()
         };
-        let Some(place) = place else { continue };
+        let Some(slot) = slot else { continue };
         let router = router.clone();
         tokio::spawn(async move {
-            let _place = place;
+            let _slot = slot;
             connection(stream, uid, router).await;
         });
     }
@@ -72,6 +72,6 @@ async fn connection(stream: UnixStream, uid: u32, router: Router) {
     let mut server = auto::Builder::new(TokioExecutor::new());
     server.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(10));
     if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "a local connection ended");
+        tracing::debug!(%error, "local connection closed with an error");
     }
 }

@@ -1,4 +1,4 @@
-//! The description of the API, made from the routes themselves: nodes answer with the committed text of it.
+//! Generates the OpenAPI document from the routes, and checks it against the committed file that nodes serve.
 
 use super::routes::{
     admin, apply, assessment, attributes, baseline, bundles, components, credentials, events, groups, nodes,
@@ -11,7 +11,7 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
 #[openapi(
     info(
         title = "Steadfast",
-        description = "The API of a node. Any node answers for the cluster.",
+        description = "The Steadfast node API. Any node serves requests for the whole cluster.",
         version = "1",
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")
     ),
@@ -87,12 +87,12 @@ use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
 )]
 struct Api;
 
-/// The routes' own words, and `if_revision` for all that change something.
+/// Builds the document from the route annotations, and adds `if_revision` to every modifying operation.
 fn document() -> utoipa::openapi::OpenApi {
     let condition = ParameterBuilder::new()
         .name("if_revision")
         .parameter_in(ParameterIn::Query)
-        .description(Some("Refused with 409 if somebody has asked for a change since this revision."))
+        .description(Some("Fails the request with status 409 if a change was requested after this revision."))
         .schema(Some(<u64 as utoipa::PartialSchema>::schema()))
         .build();
     let mut document = Api::openapi();
@@ -104,14 +104,14 @@ fn document() -> utoipa::openapi::OpenApi {
     document
 }
 
-/// `UPDATE_GOLDEN=1` writes the document anew.
+/// `UPDATE_GOLDEN=1` regenerates the committed document.
 #[test]
 fn the_committed_document_is_what_the_routes_say() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../core/api/openapi.json");
-    let said = document().to_pretty_json().unwrap() + "\n";
+    let generated = document().to_pretty_json().unwrap() + "\n";
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(path, &said).unwrap();
+        std::fs::write(path, &generated).unwrap();
     }
     let committed = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(committed == said, "crates/core/api/openapi.json is out of date: run with UPDATE_GOLDEN=1");
+    assert!(committed == generated, "crates/core/api/openapi.json is out of date: run with UPDATE_GOLDEN=1");
 }

@@ -1,7 +1,7 @@
-//! Refuses requests that a web page of somebody else makes through an administrator's browser.
+//! Protects against cross-site request forgery and DNS rebinding through an administrator's browser.
 //!
-//! A browser adds to such requests what it was given for this node: a client certificate, or the local socket that `ssh -L`
-//! has opened. Programs other than browsers send none of the headers that are looked at here, and are not concerned.
+//! A browser makes such requests with its own access to this node: a client certificate, or the local socket forwarded
+//! by `ssh -L`. Other clients send neither `Origin` nor `Sec-Fetch-Site`, so the browser checks do not affect them.
 
 use super::caller::Connection;
 use super::problem::Failed;
@@ -14,10 +14,10 @@ use node_runtime::Node;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What a browser says about the page that makes the request.
+/// The header in which a browser reports the relation between the requesting page and this site.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Answers a request, or refuses it.
+/// Middleware that rejects cross-site changes and requests for a foreign host name.
 pub(super) async fn check(State(node): State<Arc<Node>>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let host = request.uri().authority().map(axum::http::uri::Authority::as_str);
@@ -25,12 +25,13 @@ pub(super) async fn check(State(node): State<Arc<Node>>, request: Request, next:
     let is_local = matches!(request.extensions().get(), Some(Connection::Local { .. }));
     let is_browser = headers.contains_key(&FETCH_SITE) || headers.contains_key(header::ORIGIN);
     let problem = match is_foreign(request.method(), headers, host) {
-        true => Some("a page of another site may change nothing here".to_owned()),
+        true => Some("cross-site requests may not change the cluster".to_owned()),
         false if is_local && !is_local_name(host) => {
-            Some(format!("the local socket is not called `{host}`; use http://localhost"))
+            Some(format!("host name `{host}` is not accepted on the local socket; use http://localhost"))
         }
         false if !is_local && is_browser && !is_own_name(host, &node.config.console_names) => Some(format!(
-            "this node is not called `{host}`; use its address, or add the name to `console_names` in steadfast.toml"
+            "host name `{host}` is not accepted by this node; use the node's address, or add the name to \
+             `console_names` in steadfast.toml"
         )),
         false => None,
     };
@@ -44,7 +45,7 @@ fn text<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<&'h str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
-/// Whether a page of another site wants to change something.
+/// Returns whether the request is a modifying request from a page of another site.
 fn is_foreign(method: &Method, headers: &HeaderMap, host: &str) -> bool {
     if method.is_safe() {
         return false;
@@ -52,22 +53,23 @@ fn is_foreign(method: &Method, headers: &HeaderMap, host: &str) -> bool {
     if headers.contains_key(&FETCH_SITE) {
         return !matches!(text(headers, &FETCH_SITE), Some("same-origin" | "none"));
     }
-    // Older browsers, and pages over plain HTTP.
+    // Older browsers and pages served over plain HTTP do not send `Sec-Fetch-Site`.
     let own =
         |origin: &str| origin.split_once("://").is_some_and(|(_, site)| site.eq_ignore_ascii_case(host));
     headers.contains_key(header::ORIGIN) && !text(headers, &header::ORIGIN).is_some_and(own)
 }
 
-/// Whether a host can be the local socket. A name with a dot can be registered by anybody, and be pointed at the port that
-/// `ssh -L` has opened; a web page under it would then be of the same site.
+/// Returns whether `host` is acceptable on the local socket. An attacker can register a name that contains a dot and
+/// point it at the port forwarded by `ssh -L`; a page under that name would then count as same-origin.
 fn is_local_name(host: &str) -> bool {
     let name = without_port(host);
     !name.contains('.')
         || name == api::client::SERVER_NAME
-        || name.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+        || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// Whether a browser may call this node so. Any address will do, because NAT changes them and no DNS answer can.
+/// Returns whether a browser may use `host` for this node. Every IP address is accepted, because NAT can change the
+/// address and DNS rebinding cannot.
 fn is_own_name(host: &str, names: &[String]) -> bool {
     let name = without_port(host);
     is_local_name(host)
@@ -105,7 +107,7 @@ mod tests {
         assert!(foreign(&[(header::ORIGIN, "https://evil.example")]));
         assert!(foreign(&[(header::ORIGIN, "null")]));
         let read = headers(&[(FETCH_SITE, "cross-site")]);
-        assert!(!is_foreign(&Method::GET, &read, host), "its answer is not shown to that page");
+        assert!(!is_foreign(&Method::GET, &read, host), "the browser hides the response from that page");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Answers that say why a request was not done.
+//! Error responses.
 
 use api::{Problem, ProblemKind};
 use axum::Json;
@@ -6,7 +6,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use component_manager::RequestError;
 
-/// A problem on its way out.
+/// A [`Problem`] that is sent as an HTTP response.
 #[derive(Debug)]
 pub struct Failed(pub Problem);
 
@@ -40,16 +40,16 @@ impl IntoResponse for Failed {
     fn into_response(self) -> Response {
         let status =
             StatusCode::from_u16(self.0.kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        // The console makes a page of the extension.
+        // The console renders the extension as an error page.
         (status, axum::Extension(self.0.clone()), Json(self.0)).into_response()
     }
 }
 
-/// The answer to a path that does not exist.
+/// The fallback handler for unknown paths.
 pub async fn no_such_path(uri: Uri) -> Failed {
     let path: String = uri.path().chars().take(200).collect();
     Failed(
-        Problem::new(ProblemKind::NotFound, format!("there is no `{path}` in this version of the API"))
-            .next(format!("GET {} lists what there is", api::paths::OPENAPI)),
+        Problem::new(ProblemKind::NotFound, format!("`{path}` does not exist in this version of the API"))
+            .next(format!("GET {} lists the available endpoints", api::paths::OPENAPI)),
     )
 }

@@ -35,19 +35,19 @@ use node_runtime::Node;
 use peer_network::paths as peer_paths;
 use std::sync::Arc;
 
-/// The largest request of an administrator: a declaration, in JSON.
+/// The size limit of an administrative request. The largest is a cluster configuration, encoded in JSON.
 const LARGEST_REQUEST: usize = 4 << 20;
 
-/// The largest form of a browser.
+/// The size limit of a console form.
 const LARGEST_FORM: usize = 16 << 10;
 
-/// The largest request of a stranger: a join request with its certificate request.
+/// The size limit of an unauthenticated request: a join request with its certificate signing request.
 const LARGEST_JOIN: usize = 64 << 10;
 
-/// The largest message of a peer: the engine's bound and some air. Read only after the peer is known.
+/// The size limit of a peer message: the Raft engine's limit plus a margin. The body is read after authentication.
 const LARGEST_PEER_MESSAGE: usize = store::engine::MAX_MESSAGE_BYTES + (1 << 20);
 
-/// All routes.
+/// Builds all routes, each with its body size limit.
 pub(super) fn all(node: &Arc<Node>) -> Router<Arc<Node>> {
     let api = administrators()
         .merge(assessments())

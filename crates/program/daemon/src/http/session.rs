@@ -1,9 +1,10 @@
-//! Sessions of browsers: who is signed in stands in a signed cookie, which every node of the cluster accepts.
+//! Console sessions. A session is stored in a signed cookie, which every node of the cluster accepts.
 //!
-//! The key is derived from that of the cluster's authority, so nothing is stored. A session ends after some hours, with
-//! the credential that it began with, and when all sessions are ended.
-//! Cookies know no ports: every service at the node's address is sent them. So a session
-//! is bound to the browser's address too.
+//! The signing key is derived from the key of the cluster CA, so nodes store nothing. A session ends when it expires,
+//! when its credential is revoked or expires, or when all sessions are terminated.
+//!
+//! Cookies are not isolated by port, so the browser sends them to every service at the node's address. A session is
+//! therefore also bound to the browser's address.
 
 use super::caller::{Connection, role_of};
 use axum::http::header::COOKIE;
@@ -17,36 +18,36 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long somebody stays signed in.
+/// The lifetime of a session.
 pub(super) const LIFE_MS: u64 = 12 * 3600 * 1000;
 
-/// How long the code of a link is good.
+/// The lifetime of the code in a sign-in link.
 const CODE_LIFE: Duration = Duration::from_secs(120);
 
-/// More codes than that are not waited for.
+/// The maximum number of unused sign-in codes.
 const CODES_MAX: usize = 64;
 
-/// How long the code in a link to another node is good. Open pages renew theirs every minute.
+/// The lifetime of the hand-off code in a link to another node. Open pages renew their codes every minute.
 const HAND_OFF_MS: u64 = 30 * 60 * 1000;
 
-/// The contents of a cookie, or of the code in a link to another node.
+/// The payload of a session cookie or a hand-off code.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(crate) actor: Actor,
     expires_ms: u64,
     /// The browser's address.
     from: String,
-    /// `session_epoch` of the database.
+    /// The `session_epoch` of the cluster database at sign-in.
     epoch: u64,
-    /// When its credential was made: a later one of the same name is another one.
+    /// The creation time of the credential. It distinguishes the credential from a later one with the same name.
     credential_made: Option<Timestamp>,
-    /// Only in the code of a link: until when that can be exchanged for a cookie.
+    /// Set only in a hand-off code: the deadline for exchanging the code for a cookie.
     hand_off_until_ms: Option<u64>,
 }
 
 fn key(state: &ClusterState) -> Option<[u8; 32]> {
-    let authority = state.cluster.as_ref()?.ca_key.expose_secret();
-    Some(blake3::derive_key("steadfast: sessions of browsers", authority.as_bytes()))
+    let ca_key = state.cluster.as_ref()?.ca_key.expose_secret();
+    Some(blake3::derive_key("steadfast: sessions of browsers", ca_key.as_bytes()))
 }
 
 fn credential_made(state: &ClusterState, actor: &Actor) -> Option<Timestamp> {
@@ -55,7 +56,7 @@ fn credential_made(state: &ClusterState, actor: &Actor) -> Option<Timestamp> {
 }
 
 impl Session {
-    /// The session of somebody who has just signed in.
+    /// Creates the session of a user who has just signed in.
     pub(super) fn begin(state: &ClusterState, now: Timestamp, actor: Actor, connection: &Connection) -> Self {
         Self {
             credential_made: credential_made(state, &actor),
@@ -67,7 +68,7 @@ impl Session {
         }
     }
 
-    /// The session in the cookie of a request, unless it has ended.
+    /// Returns the session in a request's cookie, if it is valid.
     pub(super) fn from_cookie(
         state: &ClusterState,
         now: Timestamp,
@@ -75,12 +76,12 @@ impl Session {
         connection: &Connection,
     ) -> Option<Self> {
         let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-        let mut cookies = cookies.flat_map(|all| all.split(';')).filter_map(|one| one.trim().split_once('='));
-        let (_, value) = cookies.find(|(of, _)| *of == name(connection))?;
+        let mut cookies = cookies.flat_map(|all| all.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
+        let (_, value) = cookies.find(|(key, _)| *key == name(connection))?;
         Self::unseal(state, now, value, connection).filter(|session| session.hand_off_until_ms.is_none())
     }
 
-    /// The session that another node has handed off by a link.
+    /// Returns the session in a hand-off code from another node, if it is valid.
     pub(super) fn from_hand_off(
         state: &ClusterState,
         now: Timestamp,
@@ -91,7 +92,7 @@ impl Session {
         (now.unix_ms() < session.hand_off_until_ms.take()?).then_some(session)
     }
 
-    /// The user's role; none once the session has ended.
+    /// Returns the user's role, or `None` if the session has ended.
     pub(super) fn role(&self, state: &ClusterState, now: Timestamp) -> Option<Role> {
         let is_open = now.unix_ms() < self.expires_ms
             && self.epoch == state.session_epoch
@@ -109,7 +110,7 @@ impl Session {
         .ok()
     }
 
-    /// A code that continues this session at another node, to which the browser sends no cookie of this one.
+    /// Creates a code that continues this session on another node, to which the browser does not send this cookie.
     pub(super) fn hand_off_code(&self, state: &ClusterState, now: Timestamp) -> Option<String> {
         let code = Self { hand_off_until_ms: Some(now.unix_ms() + HAND_OFF_MS), ..self.clone() }.seal(state);
         code.filter(|_| self.from != LOCAL)
@@ -131,8 +132,8 @@ impl Session {
     }
 }
 
-/// The cookie's name. Over the local socket, which `ssh -L` makes http://localhost, some browsers drop cookies that are for
-/// HTTPS alone.
+/// Returns the cookie name. The local socket is reached as `http://localhost` through `ssh -L`, where some browsers
+/// drop HTTPS-only cookies.
 fn name(connection: &Connection) -> &'static str {
     match connection {
         Connection::Local { .. } => "steadfast",
@@ -140,7 +141,7 @@ fn name(connection: &Connection) -> &'static str {
     }
 }
 
-/// Stands for the address of a browser behind the local socket.
+/// The placeholder for the address of a browser that uses the local socket.
 const LOCAL: &str = "local";
 
 pub(super) fn address(connection: &Connection) -> String {
@@ -157,22 +158,22 @@ fn attributes(connection: &Connection) -> &'static str {
     }
 }
 
-/// The cookie that ends a session in its browser.
+/// Returns the `Set-Cookie` value that deletes the session cookie.
 pub(super) fn end(connection: &Connection) -> HeaderValue {
     let cookie = format!("{}=; Max-Age=0; {}", name(connection), attributes(connection));
     HeaderValue::from_str(&cookie).unwrap_or(HeaderValue::from_static(""))
 }
 
-/// The codes of links that `steadfast console` has printed. Each is good once.
+/// The single-use codes of the sign-in links that `steadfast console` has printed.
 #[derive(Debug, Default)]
 pub struct Codes(Mutex<BTreeMap<String, (Actor, Instant)>>);
 
 impl Codes {
-    /// A new code for this user.
+    /// Creates a code for `actor`.
     pub(super) fn make(&self, actor: Actor) -> String {
         let code = URL_SAFE_NO_PAD.encode(node_data::clock::random::<24>());
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        codes.retain(|_, (_, made)| made.elapsed() < CODE_LIFE);
+        codes.retain(|_, (_, created)| created.elapsed() < CODE_LIFE);
         if codes.len() >= CODES_MAX {
             codes.pop_first();
         }
@@ -180,11 +181,11 @@ impl Codes {
         code
     }
 
-    /// Whose code it is. It is used up.
+    /// Consumes a code. Returns its actor, or `None` if the code is unknown or has expired.
     pub(super) fn take(&self, code: &str) -> Option<Actor> {
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (actor, made) = codes.remove(&peer_network::tls::secret_hash(code.as_bytes()))?;
-        (made.elapsed() < CODE_LIFE).then_some(actor)
+        let (actor, created) = codes.remove(&peer_network::tls::secret_hash(code.as_bytes()))?;
+        (created.elapsed() < CODE_LIFE).then_some(actor)
     }
 }
 
@@ -200,7 +201,7 @@ mod tests {
             name: "shop".parse().unwrap(),
             formed: Timestamp::from_unix_ms(1),
             ca_certificate: String::new(),
-            ca_key: Secret::new("the authority's"),
+            ca_key: Secret::new("CA key"),
             heartbeat_key: Secret::new(""),
         };
         let credential = CredentialRecord {

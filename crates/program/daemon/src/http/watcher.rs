@@ -1,6 +1,7 @@
-//! Watches the cluster for all open pages and streams of this node, so that a hundred cost the leader as much as one.
+//! Polls the cluster once for all open pages and streams on this node, so that the leader's load does not grow with
+//! the number of clients.
 //!
-//! Nothing runs while nobody listens.
+//! Polling runs only while there are subscribers.
 
 mod snapshot;
 
@@ -18,13 +19,13 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-/// Between two looks at the cluster.
+/// The minimum interval between two polls of the cluster.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// A listener hears at least so often that this node is there.
+/// The maximum interval between two messages to a subscriber, and between two polls.
 const HERE: Duration = Duration::from_secs(1);
 
-/// No older snapshot is shown, even if nothing has changed: pages say when they were made.
+/// The maximum age of a cached snapshot. It applies even if nothing has changed, because pages show a timestamp.
 const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The shared view of the cluster.
@@ -32,11 +33,11 @@ pub struct Watcher {
     node: Arc<Node>,
     components: component_manager::Node,
     pub(crate) tails: EventTails,
-    /// When the latest change was noticed.
+    /// The time at which the latest change was detected.
     changed: watch::Sender<Instant>,
-    /// Held by the task that looks.
+    /// Held by the polling task.
     looking: Mutex<()>,
-    /// The latest snapshot, and when it was begun.
+    /// The latest snapshot, and the time at which its collection started.
     latest: Mutex<Option<(Instant, Arc<Snapshot>)>>,
 }
 
@@ -46,33 +47,33 @@ impl Watcher {
         Self { node, components, tails, changed, looking: Mutex::default(), latest: Mutex::default() }
     }
 
-    /// A snapshot that is not older than the latest change.
+    /// Returns a snapshot that is not older than the latest change.
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, Problem> {
         let not_before =
             if self.changed.receiver_count() > 0 { *self.changed.borrow() } else { Instant::now() };
         let requested = self.node.state().requested.0;
         let mut latest = self.latest.lock().await;
-        if let Some((begun, snapshot)) = &*latest
-            && *begun >= not_before
-            && begun.elapsed() < SNAPSHOT_AGE_MAX
+        if let Some((started_at, snapshot)) = &*latest
+            && *started_at >= not_before
+            && started_at.elapsed() < SNAPSHOT_AGE_MAX
             && snapshot.status.revision >= requested
         {
             return Ok(snapshot.clone());
         }
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let snapshot = Arc::new(snapshot::take(self).await?);
-        *latest = Some((begun, snapshot.clone()));
+        *latest = Some((started_at, snapshot.clone()));
         Ok(snapshot)
     }
 
-    /// Sends `changed` at once and after each change, `here` every second between them, and `refused` as its last word
-    /// once `is_allowed` says no.
+    /// Streams `changed` immediately and after each change, and `here` every second in between. Once `is_allowed`
+    /// returns false, sends `refused` and closes the stream.
     pub(crate) fn stream<A: Fn() -> bool + Send + 'static>(
         self: Arc<Self>,
         is_allowed: A,
     ) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
         let mut changes = self.changed.subscribe();
-        // Something may have changed between the page and its stream.
+        // The cluster may have changed between rendering the page and opening its stream.
         changes.mark_changed();
         if self.changed.receiver_count() == 1 || self.looking.try_lock().is_ok() {
             tokio::spawn(self.look_for_changes());
@@ -89,10 +90,10 @@ impl Watcher {
     }
 
     async fn look_for_changes(self: Arc<Self>) {
-        let _alone = self.looking.lock().await;
+        let _guard = self.looking.lock().await;
         let mut before = None;
         while self.changed.receiver_count() > 0 {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let (status, tails) = tokio::join!(self.status(), self.tails.current(&self.node));
             let newest: Vec<_> = tails.values().map(|tail| tail.last().map(|event| event.seq)).collect();
             let now = Some((without_clocks(status), newest));
@@ -100,8 +101,8 @@ impl Watcher {
                 before = now;
                 self.changed.send_replace(Instant::now());
             }
-            // In a large cluster, looking takes no more than a quarter of the time.
-            tokio::time::sleep_until(begun + (begun.elapsed() * 4).clamp(LOOK, HERE)).await;
+            // In a large cluster, back off so that polling takes at most a quarter of the time.
+            tokio::time::sleep_until(started_at + (started_at.elapsed() * 4).clamp(LOOK, HERE)).await;
         }
     }
 
@@ -114,28 +115,29 @@ impl Watcher {
     }
 }
 
-/// The answer to a question to the leader; none as soon as that has missed its heartbeats. A page waits for no lost leader.
-async fn unless_leader_is_silent<T>(node: &Node, question: impl Future<Output = T>) -> Option<T> {
+/// Awaits a request to the leader. Returns `None` as soon as the leader misses its heartbeats, so that a page does not
+/// wait for a lost leader.
+async fn unless_leader_is_silent<T>(node: &Node, request: impl Future<Output = T>) -> Option<T> {
     let timers = node.timers();
     let silence = async {
-        while node.standing().and_then(|it| it.leader_age).is_none_or(|age| age < timers.election_max) {
+        while node.standing().and_then(|status| status.leader_age).is_none_or(|age| age < timers.election_max) {
             tokio::time::sleep(timers.heartbeat / 4).await;
         }
     };
-    tokio::select! { answer = question => Some(answer), () = silence => None }
+    tokio::select! { answer = request => Some(answer), () = silence => None }
 }
 
-/// The status without the fields that change by themselves.
+/// Removes the fields that change with time alone, so that two statuses can be compared.
 fn without_clocks(mut status: Status) -> Status {
     let counts_down = status.nodes.iter().any(|node| node.state == NodeState::Down)
         && status.groups.iter().any(|group| group.state == "pending");
-    // The time left of a takeover is renewed every second.
+    // The countdown to a takeover must be refreshed every second, so keep the timestamp to the second.
     status.as_of.truncate(if counts_down { "2026-01-01T00:00:00".len() } else { 0 });
     status.database.free_bytes = None;
     for node in &mut status.nodes {
         (node.last_seen_ms, node.lease_remaining_ms) = (None, None);
     }
-    // Alarms say for how long they have lasted.
+    // Alarm texts contain their duration.
     for alarm in &mut status.alarms {
         alarm.text.retain(|char| !char.is_ascii_digit());
     }

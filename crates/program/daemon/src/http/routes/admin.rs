@@ -1,4 +1,4 @@
-//! Forming, joining, upgrading, tokens.
+//! Routes that form, join and upgrade a cluster, force a quorum, and create join tokens and console links.
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Connection, Viewer};
@@ -16,13 +16,13 @@ use node_runtime::{enter, upgrade as upgrading};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Forming and joining change which cluster a node obeys, so only somebody on the node may ask.
+/// Rejects remote callers. These operations change which cluster controls the node, so they require local access.
 fn only_here(connection: &Connection) -> Result<(), Problem> {
     match connection {
         Connection::Local { .. } => Ok(()),
         Connection::Tls { .. } => Err(Problem::new(
             ProblemKind::Forbidden,
-            "a node is told to form or join a cluster on its own local socket only",
+            "this operation is only permitted on the node's local socket",
         )),
     }
 }
@@ -40,7 +40,7 @@ pub async fn init(
     Ok(Json(enter::form(&node, actor, parse(&request.name)?).await?))
 }
 
-/// Joins this node to a cluster; answers when it is a full member.
+/// Joins this node to a cluster. Responds when the node is a full member.
 #[utoipa::path(post, path = "/v1/join", request_body = JoinCommand,
     responses((status = 200, body = JoinDone), (status = "default", body = Problem)))]
 pub async fn join(
@@ -53,7 +53,7 @@ pub async fn join(
     Ok(Json(enter::join(&node, parse(&request.address)?, &request.token).await?))
 }
 
-/// Has the cluster speak the newest protocol version that every member speaks. Older software is refused from then on.
+/// Upgrades the cluster to the newest protocol version that all members support. Older software is rejected afterwards.
 #[utoipa::path(post, path = "/v1/upgrade",
     responses((status = 200, body = Upgraded), (status = "default", body = Problem)))]
 pub async fn upgrade(State(node): State<Arc<Node>>, Administrator(actor): Administrator) -> Answer<Upgraded> {
@@ -62,7 +62,7 @@ pub async fn upgrade(State(node): State<Arc<Node>>, Administrator(actor): Admini
     Ok(Json(upgraded))
 }
 
-/// Makes this node the only voter, without the nodes that are lost for good.
+/// Forces a quorum after the permanent loss of nodes: removes the lost nodes and makes this node the only voter.
 #[utoipa::path(post, path = "/v1/quorum/force", request_body = QuorumForce,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn force_quorum(
@@ -73,20 +73,20 @@ pub async fn force_quorum(
 ) -> Answer<Changed> {
     only_here(&connection)?;
     let revision = node_runtime::force::force(&node, actor, &request).await?;
-    let mut text = match node.state().nodes.values().map(|it| it.name.as_str()).collect::<Vec<_>>().as_slice()
+    let mut text = match node.state().nodes.values().map(|record| record.name.as_str()).collect::<Vec<_>>().as_slice()
     {
-        [alone] => format!("{alone} goes on alone; let new nodes join, and a new witness"),
-        all => format!("the cluster goes on with {}; let new nodes join, and a new witness", all.join(", ")),
+        [alone] => format!("{alone} is now the only node; join new nodes and a new witness"),
+        all => format!("the cluster now consists of {}; join new nodes and a new witness", all.join(", ")),
     };
     if request.fence {
         text.push_str(
-            "; the lost nodes stay switched off: wipe their `data_dir` before their daemons start again",
+            "; the lost nodes remain powered off: erase their `data_dir` before their daemons start again",
         );
     }
     Ok(Json(Changed { revision: revision.0, text }))
 }
 
-/// Makes a link by which a browser signs in to the web console of this node.
+/// Creates a single-use sign-in link for the web console of this node.
 #[utoipa::path(post, path = "/v1/console",
     responses((status = 200, body = ConsoleLink), (status = "default", body = Problem)))]
 pub async fn console_link(
@@ -95,7 +95,7 @@ pub async fn console_link(
     Extension(codes): Extension<Arc<Codes>>,
 ) -> Answer<ConsoleLink> {
     if node.state().cluster.is_none() {
-        let text = "this node belongs to no cluster yet, and has no console";
+        let text = "the console is unavailable because this node is not a member of a cluster";
         return Err(Problem::new(ProblemKind::NoCluster, text).next("steadfast init --name CLUSTER").into());
     }
     let certificate = crate::http::console_certificate::current(&node).await;
@@ -111,7 +111,7 @@ pub async fn console_link(
     Ok(Json(ConsoleLink { links, fingerprint }))
 }
 
-/// Makes a join token.
+/// Creates a join token.
 #[utoipa::path(post, path = "/v1/tokens", request_body = TokenRequest,
     responses((status = 200, body = TokenMade), (status = "default", body = Problem)))]
 pub async fn create_token(
@@ -119,15 +119,15 @@ pub async fn create_token(
     Administrator(actor): Administrator,
     Body(request): Body<TokenRequest>,
 ) -> Answer<TokenMade> {
-    let wanted = enter::TokenWanted {
+    let options = enter::TokenWanted {
         node: request.node.as_deref().map(parse).transpose()?,
         life: request.ttl_s.map_or(enter::USUAL_LIFE, Duration::from_secs),
         witness: request.witness,
     };
-    Ok(Json(enter::create_token(&node, actor, wanted).await?))
+    Ok(Json(enter::create_token(&node, actor, options).await?))
 }
 
-/// The join tokens that the cluster knows, without their secrets.
+/// Lists the join tokens, without their secrets.
 #[utoipa::path(get, path = "/v1/tokens", responses((status = 200, body = Vec<TokenShown>)))]
 pub async fn list_tokens(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<TokenShown>> {
     Ok(Json(enter::list_tokens(&node)))

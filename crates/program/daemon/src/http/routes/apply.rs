@@ -1,4 +1,4 @@
-//! The declarative file.
+//! Routes that apply and export the cluster configuration.
 
 use crate::http::body::Body;
 use crate::http::caller::Administrator;
@@ -16,7 +16,7 @@ use node_runtime::problems::internal;
 use node_runtime::types;
 use std::sync::Arc;
 
-/// Makes the cluster what the file says: all of it, or nothing.
+/// Applies a cluster configuration atomically.
 #[utoipa::path(post, path = "/v1/apply", request_body = ApplyRequest,
     responses((status = 200, body = ApplyAnswer), (status = "default", body = Problem)))]
 pub async fn apply(
@@ -43,8 +43,8 @@ pub async fn apply(
     }
     let warnings = warnings.iter().chain(&against).map(shown).collect();
     let expected = request.if_revision.map(Revision);
-    // This node may not have all of it yet: what it has may refuse; that nothing moved, only the
-    // write itself can tell.
+    // The local state may lag. It can show that the revision has moved, but only the write itself can confirm that it
+    // has not.
     let writes = changed && !request.dry_run;
     let moved = |expected: &Revision| match writes {
         true => *expected < state.requested,
@@ -56,8 +56,8 @@ pub async fn apply(
     }
     let mut revision = state.revision;
     if writes {
-        // What was shown is a difference to the state as it was read; if that has changed since,
-        // the write meets a later revision, and only an explicit `if_revision` forbids that.
+        // The diff refers to the state that was read above. If the state has changed since, the write applies to the
+        // later revision, unless the caller has set `if_revision`.
         let command =
             Command::Configure { cluster: given, spec: asked, text: request.text, if_revision: expected };
         revision = node.write(actor, command).await?.revision;
@@ -69,12 +69,12 @@ pub async fn apply(
     Ok(Json(ApplyAnswer { revision: revision.0, changed, diff, interrupts, takeovers, protection, warnings }))
 }
 
-/// Stores what the file says and members of older versions would have dropped. Called once the cluster has been
-/// upgraded.
+/// Stores the settings of the cluster configuration that were omitted because older members would have dropped them.
+/// Called after the cluster has been upgraded.
 pub async fn complete_declaration(node: &Node, actor: Actor) -> Result<(), Problem> {
     let state = node.state();
     let Ok(parsed) = parse(&state.declaration).await? else { return Ok(()) };
-    // A text in which this version reads anything else stays as it was understood.
+    // If this version interprets the text differently in any other respect, the stored interpretation is kept.
     let is_same = parsed.spec.clone().for_protocol(1) == *state.spec && parsed.spec != *state.spec;
     if is_same {
         let (cluster, spec, text) = (parsed.cluster, parsed.spec, state.declaration.to_string());
@@ -89,19 +89,19 @@ async fn parse(text: &str) -> Result<Result<declaration::Parsed, Vec<declaration
     beside_others(move || declaration::parse(&text)).await
 }
 
-/// A large file takes a tenth of a second, which no other request should wait for.
+/// Runs `work` on another thread. A large file takes about 100 ms, which must not delay other requests.
 async fn beside_others<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-    scheduling::run_ordinary(work).await.map_err(|error| internal("the file cannot be read", &error))
+    scheduling::run_ordinary(work).await.map_err(|error| internal("could not process the configuration", &error))
 }
 
-/// A file beside the cluster that it is for.
+/// The result of comparing a cluster configuration with the current cluster.
 struct Compared {
     /// The cluster that the file names.
     given: ClusterName,
-    /// The meaning of the file, as every member understands it.
+    /// The desired state, reduced to the protocol version that all members support.
     asked: ClusterSpec,
     changed: bool,
-    /// The findings that only the cluster and its agents give rise to.
+    /// The diagnostics from validation against this cluster and its agents.
     against: Vec<declaration::Diagnostic>,
     warnings: Vec<declaration::Diagnostic>,
     diff: Vec<String>,
@@ -112,19 +112,19 @@ struct Compared {
 impl Compared {
     fn new(
         state: &ClusterState,
-        here: &ClusterName,
+        cluster: &ClusterName,
         agents: &TypeDescriptions,
         parsed: declaration::Parsed,
         text: &str,
         view: planner::View,
     ) -> Self {
         let members: Vec<_> = state.nodes.values().map(|record| record.name.clone()).collect();
-        let mut against = declaration::check_against(&parsed, here, &members);
+        let mut against = declaration::check_against(&parsed, cluster, &members);
         against.extend(declaration::check_agents(&parsed, agents));
         against.extend(declaration::check_protocol(&parsed, state.version()));
         let changed = text != current_text(state);
         let asked = parsed.spec.for_protocol(state.version());
-        // A text that is there already is not written again, whatever this version reads in it.
+        // An unchanged text is not written again, even if this version interprets it differently.
         let spec = if changed { &asked } else { &*state.spec };
         let diff = declaration::diff(&state.spec, spec, changed).lines();
         let interrupts = declaration::interruptions(&state.spec, spec);
@@ -135,7 +135,7 @@ impl Compared {
     }
 }
 
-/// What `export` prints: the file that was applied, or, before the first, what a new cluster has.
+/// Returns the text that `export` prints: the last applied configuration, or the initial one of a new cluster.
 pub(super) fn current_text(state: &ClusterState) -> String {
     match &state.cluster {
         Some(cluster) if state.declaration.is_empty() => declaration::starting_file(&cluster.name),
@@ -144,12 +144,12 @@ pub(super) fn current_text(state: &ClusterState) -> String {
 }
 
 fn invalid(node: &Node, actor: &Actor, request: &ApplyRequest, found: &[declaration::Diagnostic]) -> Problem {
-    let errors = found.iter().filter(|one| one.severity == Severity::Error).count();
-    let first = found.iter().find(|one| one.severity == Severity::Error);
+    let errors = found.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count();
+    let first = found.iter().find(|diagnostic| diagnostic.severity == Severity::Error);
     let text = match (errors, first) {
         (1, Some(first)) => first.message.clone(),
-        (_, Some(first)) => format!("{errors} errors, the first: {}", first.message),
-        (_, None) => "the file is not valid".to_owned(),
+        (_, Some(first)) => format!("{errors} errors; the first is: {}", first.message),
+        (_, None) => "the cluster configuration is invalid".to_owned(),
     };
     if !request.dry_run {
         node.log.raise(events::ConfigurationRefused { by: actor.to_string(), problem: text.clone() });
@@ -170,7 +170,7 @@ fn shown(found: &declaration::Diagnostic) -> Diagnostic {
     }
 }
 
-/// The declarative file as it was applied, byte for byte.
+/// Returns the cluster configuration exactly as it was applied, byte for byte.
 #[utoipa::path(get, path = "/v1/export",
     responses((status = 200, body = Export), (status = "default", body = Problem)))]
 pub async fn export(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Export> {

@@ -1,4 +1,4 @@
-//! Assessments of the cluster: verdicts, `check`, `doctor`, and the stream that says when to ask again.
+//! Routes that assess the cluster (verdicts, `check`, `doctor`), and the stream of change notifications.
 
 use super::plan::leader_inputs;
 use crate::http::body::Query;
@@ -25,7 +25,8 @@ pub struct GroupQuery {
     group: Option<String>,
 }
 
-/// For each group, or for one: the verdict of every node, which node takes over, and the terms of the wait.
+/// Returns, for one group or for all, the placement verdict of every node, the failover target, and the terms that
+/// make up the takeover delay.
 #[utoipa::path(get, path = "/v1/verdicts", params(("group" = Option<String>, Query)),
     responses((status = 200, body = Vec<GroupOutlook>), (status = "default", body = Problem)))]
 pub async fn verdicts(
@@ -44,8 +45,8 @@ pub async fn verdicts(
 pub(super) fn outlooks(state: &ClusterState, inputs: &PlanInputs, groups: &[GroupName]) -> Vec<GroupOutlook> {
     let outlook = |verdicts: planner::verdicts::GroupVerdicts| {
         let owner = state.groups.get(&verdicts.group).and_then(|record| record.copies.first_key_value());
-        let bound = owner.map(|(id, copy)| {
-            execution::takeover_wait::bound(state, state.spec.profile, &verdicts.group, *id, copy)
+        let bound = owner.map(|(id, instance)| {
+            execution::takeover_wait::bound(state, state.spec.profile, &verdicts.group, *id, instance)
         });
         let takeover = bound.iter().flat_map(|bound| &bound.resources).map(resource_wait).collect();
         GroupOutlook { group: verdicts.group.to_string(), nodes: verdicts.nodes, takeover }
@@ -75,7 +76,7 @@ fn resource_wait(bound: &ResourceBound) -> ResourceWait {
     }
 }
 
-/// The single failures that would leave a group down, as `steadfast check --json` prints them.
+/// Lists the single failures that would leave a group down, in the format of `steadfast check --json`.
 #[utoipa::path(get, path = "/v1/check", responses((status = 200, body = Object), (status = "default", body = Problem)))]
 pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> Answer<CheckResult> {
     let PlanInputs { spec, view, .. } = leader_inputs(&node).await;
@@ -84,7 +85,7 @@ pub async fn check(State(node): State<Arc<Node>>, _: Viewer) -> Answer<CheckResu
     Ok(Json(compute::lengthy(checked).await?))
 }
 
-/// The known failures that match, as `steadfast doctor --json` prints them.
+/// Diagnoses known problems, in the format of `steadfast doctor --json`.
 #[utoipa::path(get, path = "/v1/doctor", responses((status = 200, body = Object), (status = "default", body = Problem)))]
 pub async fn diagnose(
     node: State<Arc<Node>>,
@@ -96,23 +97,24 @@ pub async fn diagnose(
     let events = super::events::of_all_nodes(&node, query).await?;
     let Json(components) =
         super::components::list(node.clone(), manager, viewer, Query(ComponentsQuery::default())).await?;
-    let mut unseen = Vec::new();
+    let mut unavailable = Vec::new();
     for (what, silent) in [("events", &events.silent), ("components", &components.silent)] {
-        unseen.extend(
-            silent.iter().map(|it| format!("the {what} of {} could not be seen: {}", it.node, it.reason)),
+        unavailable.extend(
+            silent.iter().map(|member| format!("could not retrieve the {what} of {}: {}", member.node, member.reason)),
         );
     }
     let inputs = Some(leader_inputs(&node).await);
     let answers = Answers { events: Some(events), events_begin: None, components: Some(components), inputs };
     let report = move || {
         let matches = articles::diagnose(&facts(&status, &answers));
-        serde_json::to_value(Report::new(Some(&status), &matches, &unseen, &[])).unwrap_or_default()
+        serde_json::to_value(Report::new(Some(&status), &matches, &unavailable, &[])).unwrap_or_default()
     };
     Ok(Json(compute::brief(report).await?))
 }
 
-/// Server-sent events: `changed` when the status or an event log has changed, at most ten times a second; `here` every
-/// second otherwise; `refused` before the end, once the credential is gone.
+/// Streams change notifications as server-sent events. `changed` is sent when the status or an event log has changed,
+/// at most ten times per second. Otherwise `here` is sent every second. `refused` is sent before the stream closes if
+/// the credential was revoked or has expired.
 #[utoipa::path(get, path = "/v1/changes", responses((status = 200, content_type = "text/event-stream")))]
 pub async fn changes(
     State(node): State<Arc<Node>>,

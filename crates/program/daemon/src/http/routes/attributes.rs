@@ -1,4 +1,4 @@
-//! Attributes of the cluster and of nodes that are set by command.
+//! Routes for the cluster attributes and node attributes that are set by command.
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Viewer};
@@ -15,8 +15,8 @@ use std::sync::Arc;
 fn stored(state: &ClusterState) -> Vec<Attribute> {
     let of_nodes = state.nodes.values().map(|node| (Some(node.name.to_string()), &node.attributes));
     let all = [(None, &state.attributes)].into_iter().chain(of_nodes);
-    all.flat_map(|(node, of)| {
-        of.iter().map(move |(name, value)| Attribute {
+    all.flat_map(|(node, attributes)| {
+        attributes.iter().map(move |(name, value)| Attribute {
             name: name.clone(),
             value: Some(value.clone()),
             node: node.clone(),
@@ -25,7 +25,7 @@ fn stored(state: &ClusterState) -> Vec<Attribute> {
     .collect()
 }
 
-/// The attributes that commands and agents have stored.
+/// Lists the attributes that commands and agents have stored.
 #[utoipa::path(get, path = "/v1/attributes", responses((status = 200, body = Vec<Attribute>)))]
 pub async fn list_attributes(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<Attribute>> {
     Ok(Json(stored(&node.state())))
@@ -37,9 +37,9 @@ pub async fn list_attributes(State(node): State<Arc<Node>>, _: Viewer) -> Answer
 pub async fn set_attribute(
     State(node): State<Arc<Node>>,
     Administrator(actor): Administrator,
-    Body(wanted): Body<Attribute>,
+    Body(request): Body<Attribute>,
 ) -> Answer<Changed> {
-    let (state, Attribute { name, value, node: holder }) = (node.state(), wanted.clone());
+    let (state, Attribute { name, value, node: holder }) = (node.state(), request.clone());
     let id_of = |name: &String| {
         state
             .node_named(&parse(name)?)
@@ -48,7 +48,7 @@ pub async fn set_attribute(
     };
     let id = holder.as_ref().map(id_of).transpose()?;
     let refused = |kind, text: String| Err(Problem::new(kind, text).next("steadfast attribute list").into());
-    let exists = stored(&state).iter().any(|it| it.name == name && it.node == holder);
+    let exists = stored(&state).iter().any(|attribute| attribute.name == name && attribute.node == holder);
     let holder = holder.unwrap_or_else(|| "the cluster".to_owned());
     match &value {
         None if !exists => {
@@ -60,15 +60,15 @@ pub async fn set_attribute(
     let written =
         node.write(actor.clone(), Command::SetAttribute { node: id, name: name.clone(), value }).await?;
     node.catch_up(written.revision).await;
-    if wanted.value.is_some() && !stored(&node.state()).contains(&wanted) {
+    if request.value.is_some() && !stored(&node.state()).contains(&request) {
         return refused(
             ProblemKind::BadRequest,
-            format!("`{name}` was not stored: {holder} has room for 1,000 attributes of 4 KiB each"),
+            format!("attribute `{name}` was not stored: {holder} is limited to 1,000 attributes of 4 KiB each"),
         );
     }
     let text = format!(
-        "the attribute {name} of {holder} is {}",
-        if wanted.value.is_some() { "set" } else { "removed" }
+        "attribute {name} of {holder} was {}",
+        if request.value.is_some() { "set" } else { "removed" }
     );
     node.log.raise(events::AttributeChanged { attribute: name, holder, by: actor.to_string() });
     Ok(Json(Changed { revision: written.revision.0, text }))

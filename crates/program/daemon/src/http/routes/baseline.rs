@@ -1,4 +1,4 @@
-//! Baselines: what nodes are measured by, and who signs them.
+//! Routes for baselines, against which nodes are validated, and for their signers.
 
 use super::components::component;
 use crate::http::body::{Body, Query};
@@ -22,28 +22,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The names of signers are printed, and are parts of paths.
+/// The maximum length of a signer name. Names are printed and appear in paths.
 const NAME_MAX: usize = 64;
 
 fn none() -> Failed {
-    Problem::new(ProblemKind::NotFound, "nothing was validated yet: there is no baseline")
+    Problem::new(ProblemKind::NotFound, "no baseline has been captured yet")
         .next("steadfast baseline capture")
         .into()
 }
 
-/// The baseline of that number, or the present one.
+/// Returns the baseline with the given generation, or the current baseline if none is given.
 fn find(state: &ClusterState, wanted: Option<u64>) -> Result<(Arc<SignedBaseline>, Baseline), Failed> {
     let read = |signed: &Arc<SignedBaseline>| Some((signed.clone(), signed.baseline().ok()?));
-    let mut kept: Vec<_> = state.baselines.iter().filter_map(read).collect();
-    let Some(wanted) = wanted else { return kept.pop().ok_or_else(none) };
-    let there: Vec<String> = kept.iter().map(|(_, it)| it.generation.to_string()).collect();
-    kept.into_iter().find(|(_, it)| it.generation.0 == wanted).ok_or_else(|| {
-        let text = format!("there is no baseline {wanted}; kept are: {}", there.join(", "));
+    let mut retained: Vec<_> = state.baselines.iter().filter_map(read).collect();
+    let Some(wanted) = wanted else { return retained.pop().ok_or_else(none) };
+    let available: Vec<String> = retained.iter().map(|(_, baseline)| baseline.generation.to_string()).collect();
+    retained.into_iter().find(|(_, baseline)| baseline.generation.0 == wanted).ok_or_else(|| {
+        let text = format!("baseline {wanted} does not exist (available: {})", available.join(", "));
         Problem::new(ProblemKind::NotFound, text).next("steadfast baseline history").into()
     })
 }
 
-/// A baseline.
+/// Returns the baseline with the given generation, or the current baseline.
 #[utoipa::path(get, path = "/v1/baseline", params(("generation" = Option<u64>, Query)),
     responses((status = 200, body = BaselineShown), (status = "default", body = Problem)))]
 pub async fn show(
@@ -53,23 +53,23 @@ pub async fn show(
 ) -> Answer<BaselineShown> {
     let state = node.state();
     let (signed, baseline) = find(&state, query.generation)?;
-    let subject = |(name, it): (&String, &model::stored::Subject)| SubjectShown {
+    let subject = |(name, subject): (&String, &model::stored::Subject)| SubjectShown {
         name: name.clone(),
         resources: Vec::new(),
-        files: it.files.iter().map(|path| FileShown { path: path.to_string(), why: String::new() }).collect(),
-        problems: it.problems.iter().cloned().collect(),
+        files: subject.files.iter().map(|path| FileShown { path: path.to_string(), why: String::new() }).collect(),
+        problems: subject.problems.iter().cloned().collect(),
     };
-    let waiver = |it: &model::stored::Waiver| WaiverShown {
-        path: it.path.to_string(),
-        node: it.node.as_ref().map(ToString::to_string),
-        until: it.until.to_string(),
-        reason: it.reason.clone(),
+    let waiver = |waiver: &model::stored::Waiver| WaiverShown {
+        path: waiver.path.to_string(),
+        node: waiver.node.as_ref().map(ToString::to_string),
+        until: waiver.until.to_string(),
+        reason: waiver.reason.clone(),
     };
-    let floor = |(package, it): (&String, &model::stored::Floor)| FloorShown {
+    let floor = |(package, floor): (&String, &model::stored::Floor)| FloorShown {
         package: package.clone(),
-        version: it.version.clone(),
+        version: floor.version.clone(),
     };
-    let files = baseline.components.iter().map(|(path, it)| component(path, it, "validated".to_owned()));
+    let files = baseline.components.iter().map(|(path, file)| component(path, file, "validated".to_owned()));
     Ok(Json(BaselineShown {
         summary: summary(&state, &signed, &baseline),
         components: files.collect(),
@@ -78,7 +78,7 @@ pub async fn show(
         order: baseline
             .order
             .iter()
-            .map(|it| OrderShown { first: it.first.clone(), then: it.then.clone() })
+            .map(|rule| OrderShown { first: rule.first.clone(), then: rule.then.clone() })
             .collect(),
         waivers: baseline.waivers.iter().map(waiver).collect(),
         signed: SignedText {
@@ -86,7 +86,7 @@ pub async fn show(
             signatures: signed
                 .signatures
                 .iter()
-                .map(|it| SignatureShown { signer: it.signer.clone(), signature: it.signature.clone() })
+                .map(|signature| SignatureShown { signer: signature.signer.clone(), signature: signature.signature.clone() })
                 .collect(),
         },
     }))
@@ -107,7 +107,7 @@ fn summary(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Baseli
                 let names: Vec<&str> = nodes.iter().map(model::NodeName::as_str).collect();
                 format!("captured from {}", names.join(", "))
             }
-            BaselineOrigin::Rollback { to } => format!("back to {to}"),
+            BaselineOrigin::Rollback { to } => format!("rollback to {to}"),
             BaselineOrigin::Rules => "rules".to_owned(),
             BaselineOrigin::Bundle { name, version } => format!("{name} {version}"),
         },
@@ -120,7 +120,7 @@ fn summary(state: &ClusterState, signed: &Arc<SignedBaseline>, baseline: &Baseli
     }
 }
 
-/// The baselines that are kept, the oldest first.
+/// Lists the retained baselines, oldest first.
 #[utoipa::path(get, path = "/v1/baseline/history", responses((status = 200, body = Vec<BaselineSummary>)))]
 pub async fn history(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<BaselineSummary>> {
     let state = node.state();
@@ -128,7 +128,7 @@ pub async fn history(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<Bas
     Ok(Json(state.baselines.iter().filter_map(read).collect()))
 }
 
-/// What differs between two baselines.
+/// Returns the differences between two baselines.
 #[utoipa::path(get, path = "/v1/baseline/diff", params(("from" = Option<u64>, Query), ("to" = Option<u64>, Query)),
     responses((status = 200, body = BaselineDiff), (status = "default", body = Problem)))]
 pub async fn diff(
@@ -147,16 +147,16 @@ pub async fn diff(
     Ok(Json(BaselineDiff { from: before, to: to.generation.0, changes }))
 }
 
-/// The baseline that somebody wants, to be signed.
+/// Prepares a draft of the next baseline for signing.
 #[utoipa::path(post, path = "/v1/baseline/draft", request_body = BaselineWish,
     responses((status = 200, body = BaselineDraft), (status = "default", body = Problem)))]
 pub async fn draft(
     State(node): State<Arc<Node>>,
     Extension(components): Extension<component_manager::Node>,
     Administrator(actor): Administrator,
-    Body(wish): Body<BaselineWish>,
+    Body(request): Body<BaselineWish>,
 ) -> Answer<BaselineDraft> {
-    let draft = management::draft(&components, &actor, &wish).await?;
+    let draft = management::draft(&components, &actor, &request).await?;
     let nothing = BTreeMap::new();
     let before = draft.before.as_ref().map_or(&nothing, |before| &before.components);
     Ok(Json(BaselineDraft {
@@ -170,7 +170,7 @@ pub async fn draft(
     }))
 }
 
-/// Has nodes measured by a baseline from now on.
+/// Installs a signed baseline. Nodes are validated against it from then on.
 #[utoipa::path(post, path = "/v1/baseline", request_body = BaselineInstall,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn install(
@@ -183,28 +183,28 @@ pub async fn install(
     rollouts::retain_now(&components, &baseline).await;
     forget_missing(&components, &actor, &baseline).await;
     let text = format!(
-        "baseline {} with {} components is what nodes are measured by",
+        "baseline {} with {} components is now active",
         baseline.generation,
         baseline.components.len()
     );
     Ok(Json(Changed { revision: components.state().revision.0, text }))
 }
 
-/// Who may sign baselines.
+/// Lists the signers that may sign baselines.
 #[utoipa::path(get, path = "/v1/baseline/signers", responses((status = 200, body = Vec<SignerShown>)))]
 pub async fn signers(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<SignerShown>> {
-    let shown = |(name, it): (&String, &model::stored::SignerRecord)| SignerShown {
+    let to_api = |(name, signer): (&String, &model::stored::SignerRecord)| SignerShown {
         name: name.clone(),
-        public_key: it.public_key.clone(),
-        added: it.added.to_string(),
-        by: it.by.clone(),
-        expires: it.expires.map(|at| at.to_string()),
-        held_by_cluster: it.private_key.is_some(),
+        public_key: signer.public_key.clone(),
+        added: signer.added.to_string(),
+        by: signer.by.clone(),
+        expires: signer.expires.map(|at| at.to_string()),
+        held_by_cluster: signer.private_key.is_some(),
     };
-    Ok(Json(node.state().signers.iter().map(shown).collect()))
+    Ok(Json(node.state().signers.iter().map(to_api).collect()))
 }
 
-/// Enrols somebody who may sign.
+/// Adds a baseline signer.
 #[utoipa::path(post, path = "/v1/baseline/signers", request_body = SignerRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn add_signer(
@@ -216,7 +216,7 @@ pub async fn add_signer(
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
     if request.name.is_empty() || request.name.len() > NAME_MAX || !request.name.chars().all(is_plain) {
         let text = format!(
-            "`{}` is no name for a signer: 1 to 64 letters, digits, `.`, `_`, `-` and `@`",
+            "invalid signer name `{}`: expected 1 to 64 letters, digits, `.`, `_`, `-` or `@`",
             request.name
         );
         return Err(bad(text.chars().take(200).collect()));
@@ -224,13 +224,13 @@ pub async fn add_signer(
     baselines::signature::check_public_key(&request.public_key).map_err(|error| bad(error.to_string()))?;
     let expires = request.ttl_s.map(|seconds| clock::wall().plus(Duration::from_secs(seconds)));
     let (name, public_key) = (request.name, request.public_key);
-    let text = format!("{name} may sign baselines from now on");
+    let text = format!("{name} was added as a baseline signer");
     let written =
         node.write(actor, Command::AddSigner { name, public_key, private_key: None, expires }).await?;
     Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
-/// Removes somebody who may sign.
+/// Removes a baseline signer.
 #[utoipa::path(delete, path = "/v1/baseline/signers/{name}", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn remove_signer(
@@ -246,11 +246,11 @@ pub async fn remove_signer(
         && baselines::signature::verify(present, &rest).is_err()
     {
         let text =
-            format!("the present baseline is signed by `{name}` alone, and would be used by nobody any more");
+            format!("cannot remove `{name}`: the current baseline has no other valid signature and would be unusable");
         let problem = Problem::new(ProblemKind::Conflict, text);
         return Err(problem.next("steadfast baseline raise --key FILE (of another signer)").into());
     }
-    let text = format!("{name} may not sign baselines any more");
+    let text = format!("{name} was removed as a baseline signer");
     let written = node.write(actor, Command::RemoveSigner { name }).await?;
     Ok(Json(Changed { revision: written.revision.0, text }))
 }

@@ -1,4 +1,4 @@
-//! Bundles: taken in as they are, looked at, brought out.
+//! Routes that upload, inspect and roll out bundles.
 
 use crate::http::body::Body;
 use crate::http::caller::Administrator;
@@ -9,7 +9,7 @@ use component_manager::bundles;
 use futures::TryStreamExt as _;
 use std::io;
 
-/// Takes in a bundle, the file as it is, and says what it would change. Nothing is changed by it.
+/// Uploads a bundle file and reports what it would change. The upload itself installs nothing.
 #[utoipa::path(post, path = "/v1/bundles",
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses((status = 200, body = BundleOffered), (status = "default", body = Problem)))]
@@ -22,7 +22,7 @@ pub async fn offer(
     Ok(Json(bundles::offer(&components, &actor, body).await?))
 }
 
-/// Brings out a bundle that was taken in by the same node.
+/// Starts the rollout of a bundle that was uploaded to the same node.
 #[utoipa::path(post, path = "/v1/bundles/install", request_body = BundleInstall,
     responses((status = 200, body = RolloutStarted), (status = "default", body = Problem)))]
 pub async fn install(

@@ -1,4 +1,4 @@
-//! Components: what resources stand on, on every node.
+//! Routes for components: the files that resources depend on, on every node.
 
 use crate::http::body::{Body, Query};
 use crate::http::caller::{Administrator, Viewer};
@@ -16,7 +16,7 @@ use node_runtime::Node;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The components of all nodes that answer.
+/// Lists the components of all nodes that respond.
 #[utoipa::path(get, path = "/v1/components", params(("fresh" = Option<bool>, Query)),
     responses((status = 200, body = Components), (status = "default", body = Problem)))]
 pub async fn list(
@@ -27,12 +27,12 @@ pub async fn list(
 ) -> Answer<Components> {
     let (nodes, silent) = cluster_inventories(&components, query.fresh == Some(true)).await;
     let baseline = node.state().baselines.last().and_then(|signed| signed.baseline().ok());
-    let shown = nodes.into_iter().map(|(name, told)| of_node(name.as_str(), told, baseline.as_ref()));
-    let (nodes, baseline) = (shown.collect(), baseline.as_ref().map(|it| it.generation.0));
+    let listed = nodes.into_iter().map(|(name, inventory)| of_node(name.as_str(), inventory, baseline.as_ref()));
+    let (nodes, baseline) = (listed.collect(), baseline.as_ref().map(|baseline| baseline.generation.0));
     Ok(Json(Components { baseline, nodes, silent }))
 }
 
-/// What a resource was seen to use while it ran: it is looked after on all nodes from now on.
+/// Records the files that a running resource was observed to use. They are monitored on all nodes from then on.
 #[utoipa::path(post, path = "/v1/components/used", request_body = Used,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn used(
@@ -42,32 +42,32 @@ pub async fn used(
 ) -> Answer<Changed> {
     let (subject, count) =
         add_used_files(&components, actor, &used.kind, &used.parameters, &used.files).await?;
-    let text = format!("{subject} stands on {count} files more, which reading did not find");
+    let text = format!("{subject} depends on {count} additional files that static analysis did not find");
     Ok(Json(Changed { revision: components.state().revision.0, text }))
 }
 
-fn of_node(node: &str, told: NodeInventory, baseline: Option<&Baseline>) -> NodeComponents {
-    let readiness = &told.readiness;
+fn of_node(node: &str, inventory: NodeInventory, baseline: Option<&Baseline>) -> NodeComponents {
+    let readiness = &inventory.readiness;
     let classes: BTreeMap<&str, &str> =
-        readiness.findings.iter().map(|it| (it.what.as_str(), it.class.as_str())).collect();
+        readiness.findings.iter().map(|finding| (finding.what.as_str(), finding.class.as_str())).collect();
     let state =
         |path: &AbsolutePath, component: Option<&Component>| match classes.get(path.to_string().as_str()) {
             Some(class) => (*class).to_owned(),
-            None => match (baseline.and_then(|it| it.components.get(path)), component) {
-                (Some(wanted), Some(there)) if wanted.content == there.content => "validated".to_owned(),
+            None => match (baseline.and_then(|baseline| baseline.components.get(path)), component) {
+                (Some(expected), Some(actual)) if expected.content == actual.content => "validated".to_owned(),
                 (Some(_), Some(_)) => "differs".to_owned(),
                 (Some(_), None) => "missing".to_owned(),
                 (None, _) => "unvalidated".to_owned(),
             },
         };
     let mut components: Vec<ComponentShown> =
-        told.components.iter().map(|(path, it)| component(path, it, state(path, Some(it)))).collect();
-    components.extend(told.absent.keys().map(|path| absent(path, state(path, None))));
-    components.sort_by(|one, other| one.path.cmp(&other.path));
-    let finding = |it: &model::stored::FindingRecord| FindingShown {
-        what: it.what.clone(),
-        class: it.class.clone(),
-        text: it.text.clone(),
+        inventory.components.iter().map(|(path, file)| component(path, file, state(path, Some(file)))).collect();
+    components.extend(inventory.absent.keys().map(|path| absent(path, state(path, None))));
+    components.sort_by(|left, right| left.path.cmp(&right.path));
+    let finding = |record: &model::stored::FindingRecord| FindingShown {
+        what: record.what.clone(),
+        class: record.class.clone(),
+        text: record.text.clone(),
     };
     NodeComponents {
         node: node.to_owned(),
@@ -75,9 +75,9 @@ fn of_node(node: &str, told: NodeInventory, baseline: Option<&Baseline>) -> Node
         differ: readiness.count,
         maintenance: readiness.maintenance,
         components,
-        subjects: told.subjects.into_iter().map(subject).collect(),
-        troubles: told.troubles,
-        stale: told
+        subjects: inventory.subjects.into_iter().map(subject).collect(),
+        troubles: inventory.troubles,
+        stale: inventory
             .stale
             .into_iter()
             .map(|(resource, files)| (resource, files.into_iter().collect()))
@@ -109,19 +109,19 @@ fn absent(path: &AbsolutePath, state: String) -> ComponentShown {
     }
 }
 
-/// A component, as it is shown.
-pub(super) fn component(path: &AbsolutePath, it: &Component, state: String) -> ComponentShown {
+/// Converts a component to its API representation.
+pub(super) fn component(path: &AbsolutePath, file: &Component, state: String) -> ComponentShown {
     ComponentShown {
         path: path.to_string(),
         state,
-        content: match &it.content {
+        content: match &file.content {
             Content::Blake3(hash) => hash.to_string(),
             Content::Link(target) => format!("-> {target}"),
         },
-        mode: format!("{:04o}", it.mode),
-        uid: it.uid,
-        gid: it.gid,
-        package: it.package.as_ref().map(|package| package.name.clone()),
-        version: it.package.as_ref().map(|package| package.version.clone()),
+        mode: format!("{:04o}", file.mode),
+        uid: file.uid,
+        gid: file.gid,
+        package: file.package.as_ref().map(|package| package.name.clone()),
+        version: file.package.as_ref().map(|package| package.version.clone()),
     }
 }

@@ -1,7 +1,7 @@
-//! The web console: its pages are crate `console`'s; here they are given what this node knows.
+//! The routes of the web console. They supply this node's data to the pages in the `console` crate.
 //!
-//! * `pages`: those that only read. `verbs`: previews of changes, and the changes.
-//! * `configuration`, `access`: the pages of administrators. `sign_in`: the start and end of sessions.
+//! * `pages`: read-only pages. `verbs`: previews and execution of changes.
+//! * `configuration`, `access`: pages for administrators. `sign_in`: the start and end of sessions.
 
 mod access;
 mod configuration;
@@ -33,12 +33,12 @@ use node_data::clock;
 use node_runtime::Node;
 use std::sync::{Arc, LazyLock};
 
-/// Nothing but this node's own script, style and pages.
+/// The content security policy. It allows only this node's own script, stylesheet and pages.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'; \
                       require-trusted-types-for 'script'; trusted-types own-pages";
 
-/// The result of a page's route. [`require_session`] makes a page of the problem.
+/// The result of a page handler. [`require_session`] renders an error as a page.
 type Page = Result<Response, Failed>;
 
 /// The console's routes.
@@ -87,7 +87,7 @@ fn redirect(to: &str) -> Response {
         .into_response()
 }
 
-/// A page with the headers that all of them have.
+/// Builds an HTML response with the security headers that every page has.
 fn html(status: StatusCode, page: Markup) -> Response {
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
@@ -107,7 +107,7 @@ fn not_found(what: &str) -> Problem {
     Problem::new(ProblemKind::NotFound, format!("There is no {what}."))
 }
 
-/// Shows the page to sign in to everybody without a session, and problems as pages to the others.
+/// Middleware that shows the sign-in page to clients without a session, and renders errors as pages for the others.
 async fn require_session(
     State(node): State<Arc<Node>>,
     Extension(connection): Extension<Connection>,
@@ -120,8 +120,8 @@ async fn require_session(
     else {
         return html(StatusCode::UNAUTHORIZED, console::sign_in::page(&public_frame(&node), None));
     };
-    if let Some(place) = request.extensions().get::<Arc<Place>>() {
-        place.move_to_users();
+    if let Some(slot) = request.extensions().get::<Arc<Place>>() {
+        slot.move_to_users();
     }
     let visitor = Visitor { node, components, watcher, session };
     request.extensions_mut().insert(visitor.clone());
@@ -132,7 +132,7 @@ async fn require_session(
     }
 }
 
-/// The frame for somebody who is not signed in.
+/// Returns the page frame for a client that is not signed in.
 fn public_frame(node: &Node) -> Frame {
     static ASSETS: LazyLock<blake3::Hash> =
         LazyLock::new(|| blake3::hash([console::STYLE, console::SCRIPT].concat().as_bytes()));
@@ -146,7 +146,7 @@ fn public_frame(node: &Node) -> Frame {
     }
 }
 
-/// Somebody who is signed in, and the parts of the daemon that pages need.
+/// A signed-in user, together with the parts of the daemon that pages need.
 #[derive(Clone)]
 struct Visitor {
     node: Arc<Node>,
@@ -181,14 +181,14 @@ impl Visitor {
     }
 
     fn frame(&self) -> Frame {
-        /// Links to other nodes; each carries a code of some hundred bytes.
+        /// The maximum number of links to other nodes. Each contains a hand-off code of several hundred bytes.
         const OTHERS_MAX: usize = 7;
         let (node, state, now) = (&self.node, self.node.state(), clock::wall());
         let code = self.session.hand_off_code(&state, now).unwrap_or_default();
         let mut others = node.others();
         others.sort_by_key(|other| !node.is_up(other.id));
-        let link = |it: &model::stored::MemberHint| {
-            Some((it.name.to_string(), format!("https://{}/console/#{code}", it.endpoints.first()?)))
+        let link = |member: &model::stored::MemberHint| {
+            Some((member.name.to_string(), format!("https://{}/console/#{code}", member.endpoints.first()?)))
         };
         let rollout = state.rollout.as_ref().filter(|rollout| !rollout.is_over());
         Frame {
@@ -201,7 +201,7 @@ impl Visitor {
         }
     }
 
-    /// Renders a page of the present snapshot, beside the thread of the heartbeats.
+    /// Renders a page from the current snapshot, off the heartbeat thread.
     async fn render(
         &self,
         page: impl FnOnce(&Frame, &Snapshot) -> Result<Markup, Problem> + Send + 'static,

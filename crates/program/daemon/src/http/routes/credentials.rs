@@ -1,4 +1,4 @@
-//! Credentials for use from elsewhere than a node's local socket.
+//! Routes for credentials, which authenticate remote clients.
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::Administrator;
@@ -22,7 +22,7 @@ use std::time::Duration;
 /// The prefix of every API token, so that it is recognised in a clipboard and by secret scanners.
 const TOKEN_PREFIX: &str = "sfa1_";
 
-/// Makes a credential. Its secret is in the answer and nowhere else.
+/// Creates a credential. The secret is returned only in this response.
 #[utoipa::path(post, path = "/v1/credentials", request_body = CredentialRequest,
     responses((status = 200, body = CredentialMade), (status = "default", body = Problem)))]
 pub async fn create(
@@ -37,7 +37,7 @@ pub async fn create(
     let Some(cluster) = &state.cluster else {
         return Err(Problem::new(ProblemKind::NoCluster, node_runtime::status::why_not(&node).0).into());
     };
-    let mut made = CredentialMade {
+    let mut created = CredentialMade {
         name: name.to_string(),
         token: None,
         certificate: None,
@@ -49,23 +49,23 @@ pub async fn create(
         CredentialForm::Token => {
             let token = format!("{TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(clock::random::<32>()));
             let hash = secret_hash(token.as_bytes());
-            made.token = Some(token);
+            created.token = Some(token);
             CredentialKind::Token { hash }
         }
         CredentialForm::Certificate => {
-            let defect = |error: tls::TlsError| internal("a certificate cannot be made", &error);
+            let issue_failed = |error: tls::TlsError| internal("could not issue a certificate", &error);
             let ca =
                 authority::Pair { certificate: cluster.ca_certificate.clone(), key: cluster.ca_key.clone() };
-            let pair = authority::issue_client(&ca, &name).map_err(defect)?;
-            let fingerprint = tls::fingerprint(&tls::certificate(&pair.certificate).map_err(defect)?);
-            made.key = Some(pair.key.expose_secret().to_owned());
-            made.certificate = Some(pair.certificate);
+            let pair = authority::issue_client(&ca, &name).map_err(issue_failed)?;
+            let fingerprint = tls::fingerprint(&tls::certificate(&pair.certificate).map_err(issue_failed)?);
+            created.key = Some(pair.key.expose_secret().to_owned());
+            created.certificate = Some(pair.certificate);
             CredentialKind::Certificate { fingerprint }
         }
     };
     let written = node.write(actor, Command::CreateCredential { name, kind, role, expires }).await?;
     node.catch_up(written.revision).await;
-    Ok(Json(made))
+    Ok(Json(created))
 }
 
 fn parse_role(text: &str) -> Result<Role, Problem> {
@@ -77,7 +77,7 @@ fn parse_role(text: &str) -> Result<Role, Problem> {
     })
 }
 
-/// The credentials, without their secrets.
+/// Lists the credentials, without their secrets.
 #[utoipa::path(get, path = "/v1/credentials", responses((status = 200, body = Vec<CredentialShown>)))]
 pub async fn list(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<CredentialShown>> {
     Ok(Json(node.state().credentials.iter().map(|(name, record)| shown(name, record)).collect()))
@@ -97,7 +97,7 @@ fn shown(name: &CredentialName, record: &CredentialRecord) -> CredentialShown {
     }
 }
 
-/// Removes a credential; it is refused from now on.
+/// Revokes a credential, with immediate effect.
 #[utoipa::path(delete, path = "/v1/credentials/{name}", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn revoke(

@@ -1,4 +1,4 @@
-//! Events, from every node.
+//! Routes that list and stream the events of all nodes.
 
 use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
@@ -22,16 +22,16 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many events are returned where nothing is asked for.
+/// The number of events that are returned if the query has no limit.
 const USUAL_LIMIT: u32 = 1_000;
-/// How many at most.
+/// The maximum number of events in one response.
 const MOST: u32 = 10_000;
-/// How long another node may take.
+/// The timeout of a request to another node.
 const LIMIT: Duration = Duration::from_secs(2);
-/// Between two looks for new events while following.
+/// The interval at which a stream polls for new events.
 const LOOK: Duration = Duration::from_millis(300);
 
-/// A query whose words were understood.
+/// A parsed and validated event query.
 #[derive(Debug, Clone)]
 pub(super) struct EventFilter {
     since: Option<Timestamp>,
@@ -76,7 +76,7 @@ impl EventFilter {
             && self.query.id.is_none_or(|id| event.id == id)
             && self.query.node.as_ref().is_none_or(|node| event.node.as_str() == node)
             && self.query.group.as_ref().is_none_or(|group| event.group() == Some(group))
-            && self.level.is_none_or(|level| self::level(&event.level).is_some_and(|of| of >= level))
+            && self.level.is_none_or(|level| self::level(&event.level).is_some_and(|event_level| event_level >= level))
     }
 
     fn limit(&self) -> usize {
@@ -84,15 +84,15 @@ impl EventFilter {
     }
 }
 
-/// This node's own events.
+/// Queries this node's event log.
 pub(crate) fn own_events(node: &Node, query: EventQuery) -> Result<Vec<EventRecord>, Problem> {
-    let wanted = EventFilter::new(query)?;
+    let filter = EventFilter::new(query)?;
     node.log
-        .query(wanted.query.after.unwrap_or(0), wanted.limit(), |event| wanted.wants(event))
-        .map_err(|error| node_runtime::problems::internal("the event log cannot be read", &error))
+        .query(filter.query.after.unwrap_or(0), filter.limit(), |event| filter.wants(event))
+        .map_err(|error| node_runtime::problems::internal("could not read the event log", &error))
 }
 
-/// The events of all nodes that answer.
+/// Lists the events of all nodes that respond.
 #[utoipa::path(get, path = "/v1/events",
     params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
         ("group" = Option<String>, Query),
@@ -106,40 +106,40 @@ pub async fn list(
     Ok(Json(of_all_nodes(&node, query).await?))
 }
 
-/// The same, for pages.
+/// Queries all nodes and merges their events.
 pub(super) async fn of_all_nodes(node: &Node, query: EventQuery) -> Result<Events, Problem> {
-    let wanted = EventFilter::new(query.clone())?;
-    // Peers get the instant, not "15m": each would count it from its own now.
-    let query = EventQuery { since: wanted.since.map(|since| since.to_string()), ..query };
+    let filter = EventFilter::new(query.clone())?;
+    // Peers receive an absolute time, because each would resolve "15m" against its own clock.
+    let query = EventQuery { since: filter.since.map(|since| since.to_string()), ..query };
     let mut all = own_events(node, query.clone())?;
     let mut silent = Vec::new();
     if query.after.is_none() {
         let others = node.others();
-        let asked =
+        let targets =
             others.iter().filter(|other| query.node.as_ref().is_none_or(|name| other.name.as_str() == name));
-        let answers = asked.map(|other| async {
+        let responses = targets.map(|other| async {
             (
                 other.name.clone(),
                 node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, LIMIT).await,
             )
         });
-        for (name, answer) in futures::future::join_all(answers).await {
-            match answer {
+        for (name, response) in futures::future::join_all(responses).await {
+            match response {
                 // Nodes of the first release ignore `group`.
-                Ok(events) => all.extend(events.into_iter().filter(|event| wanted.wants(event))),
+                Ok(events) => all.extend(events.into_iter().filter(|event| filter.wants(event))),
                 Err(error) => silent.push(Silent { node: name.to_string(), reason: error.to_string() }),
             }
         }
     }
-    // A change of the cluster is told by every node; asked of one node, all it told is shown, as it
-    // told it: a change that it learned of late has an earlier time than its own events before it.
+    // Every node logs each cluster change, so duplicates are merged. A query for one node returns all of its events in
+    // log order instead: a change that the node learned of late has an earlier time than the events before it.
     let mut merged = if query.node.is_some() {
         all.sort_by(|a, b| (&a.node, a.seq).cmp(&(&b.node, b.seq)));
         all
     } else {
         merge(all, &mut BTreeSet::new())
     };
-    let surplus = merged.len().saturating_sub(wanted.limit());
+    let surplus = merged.len().saturating_sub(filter.limit());
     merged.drain(..surplus);
     Ok(Events { events: merged, silent })
 }
@@ -148,15 +148,15 @@ pub(super) async fn of_all_nodes(node: &Node, query: EventQuery) -> Result<Event
 type ChangeEventKey = (u64, u32, String);
 
 /// Sorts by time, and keeps one event of those that several nodes raised about the same change.
-pub(crate) fn merge(mut events: Vec<EventRecord>, told: &mut BTreeSet<ChangeEventKey>) -> Vec<EventRecord> {
+pub(crate) fn merge(mut events: Vec<EventRecord>, seen_changes: &mut BTreeSet<ChangeEventKey>) -> Vec<EventRecord> {
     events.sort_by(|a, b| (a.time, &a.node, a.seq).cmp(&(b.time, &b.node, b.seq)));
     events.retain(|event| {
-        event.revision.is_none_or(|revision| told.insert((revision.0, event.id, event.text.clone())))
+        event.revision.is_none_or(|revision| seen_changes.insert((revision.0, event.id, event.text.clone())))
     });
     events
 }
 
-/// New events as they come, from all nodes; those since `since` first, where it is given.
+/// Streams new events from all nodes as server-sent events. With `since`, the events from that time on are sent first.
 #[utoipa::path(get, path = "/v1/events/stream",
     params(("since" = Option<String>, Query), ("id" = Option<u32>, Query), ("node" = Option<String>, Query),
         ("group" = Option<String>, Query),
@@ -168,14 +168,14 @@ pub async fn stream(
     Viewer(actor): Viewer,
     Query(query): Query<EventQuery>,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Failed> {
-    let wanted = EventFilter::new(query)?;
-    let begun = clock::wall();
+    let filter = EventFilter::new(query)?;
+    let started_at = clock::wall();
     let mut follower = Follower {
         node,
         actor,
         tails: watcher.tails.clone(),
-        wanted,
-        begun,
+        wanted: filter,
+        begun: started_at,
         seen: BTreeMap::new(),
         told: BTreeSet::new(),
         ready: VecDeque::new(),
@@ -191,13 +191,13 @@ pub async fn stream(
     Ok(Sse::new(stream).keep_alive(KeepAlive::new().interval(Duration::from_secs(10))))
 }
 
-/// Follows the events of all nodes, each from the last one seen of it.
+/// Follows the event logs of all nodes, each from the last sequence number seen.
 struct Follower {
     node: Arc<Node>,
     actor: model::stored::Actor,
     tails: EventTails,
     wanted: EventFilter,
-    /// When following began: of a node that is met later, what is older is not news.
+    /// The start of the stream. Older events of a node that is first reached later are skipped.
     begun: Timestamp,
     seen: BTreeMap<NodeName, u64>,
     told: BTreeSet<ChangeEventKey>,
@@ -212,31 +212,31 @@ impl Follower {
         }
     }
 
-    /// Asks every node, this one included, and returns who answered with what.
+    /// Queries this node and all others that are up. Returns the events by node, empty if the request failed.
     async fn query_nodes(
         &self,
         query: impl Fn(&NodeName) -> EventQuery,
     ) -> Vec<(NodeName, Vec<EventRecord>)> {
         let name = self.node.name().clone();
-        let mut answers = vec![(name.clone(), own_events(&self.node, query(&name)).unwrap_or_default())];
+        let mut responses = vec![(name.clone(), own_events(&self.node, query(&name)).unwrap_or_default())];
         let (others, tails) = (self.node.others(), self.tails.current(&self.node).await);
-        let asked = others.iter().filter(|other| self.node.is_up(other.id)).map(|other| {
+        let requests = others.iter().filter(|other| self.node.is_up(other.id)).map(|other| {
             let query = query(&other.name);
             let node = self.node.clone();
-            let known = tails.get(&other.id).and_then(|tail| answer_from_tail(tail, &query));
+            let cached = tails.get(&other.id).and_then(|tail| answer_from_tail(tail, &query));
             async move {
-                if let Some(events) = known {
+                if let Some(events) = cached {
                     return (other.name.clone(), events);
                 }
-                let answer = node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, LIMIT).await;
-                (other.name.clone(), answer.unwrap_or_default())
+                let response = node.call_json::<Vec<EventRecord>>(other.id, paths::EVENTS, &query, LIMIT).await;
+                (other.name.clone(), response.unwrap_or_default())
             }
         });
-        answers.extend(futures::future::join_all(asked).await);
-        answers
+        responses.extend(futures::future::join_all(requests).await);
+        responses
     }
 
-    /// The next event; none once the listener's credential has ended.
+    /// Returns the next event, or `None` once the client's credential was revoked or has expired.
     async fn next(&mut self) -> Option<EventRecord> {
         loop {
             role_of(&self.node.state(), clock::wall(), &self.actor)?;
@@ -260,7 +260,7 @@ impl Follower {
             }
             let fresh = if self.wanted.query.node.is_some() { fresh } else { merge(fresh, &mut self.told) };
             self.ready.extend(fresh.into_iter().filter(|event| self.wanted.wants(event)));
-            // What is older than this is behind every node's last event, and is not asked for again.
+            // The oldest keys precede the last event seen from every node, so their events are not fetched again.
             while self.told.len() > MOST as usize {
                 self.told.pop_first();
             }
@@ -271,10 +271,10 @@ impl Follower {
     }
 }
 
-/// The answer to a follower's query, if the shared tail of that node's log reaches back far enough.
+/// Answers a follower's query from the cached tail of a node's log, if the tail reaches back far enough.
 fn answer_from_tail(tail: &[Arc<EventRecord>], query: &EventQuery) -> Option<Vec<EventRecord>> {
     let (after, filter, oldest) = (query.after?, EventFilter::new(query.clone()).ok()?, tail.first()?);
     let is_covered = oldest.seq <= after + 1 || filter.since.is_some_and(|since| oldest.time < since);
-    let wanted = tail.iter().filter(|event| event.seq > after && filter.wants(event));
-    is_covered.then(|| wanted.map(|event| EventRecord::clone(event)).collect())
+    let matching = tail.iter().filter(|event| event.seq > after && filter.wants(event));
+    is_covered.then(|| matching.map(|event| EventRecord::clone(event)).collect())
 }

@@ -1,4 +1,4 @@
-//! Requests between nodes while plans are carried out.
+//! Peer requests for the execution of plans.
 
 use crate::http::body::Body;
 use crate::http::caller::Peer;
@@ -21,7 +21,7 @@ use node_runtime::status::groups::ClusterGroups;
 use resource_api::Note;
 use std::sync::Arc;
 
-/// A node asks for its lease.
+/// Handles a node's lease request.
 pub(super) async fn lease(
     State(node): State<Arc<Node>>,
     peer: Peer,
@@ -31,7 +31,7 @@ pub(super) async fn lease(
     Ok(Json(node_runtime::leases::answer_request(&node, request).await))
 }
 
-/// A node says what runs on it.
+/// Receives a node's report of its running groups.
 pub(super) async fn report(
     State(node): State<Arc<Node>>,
     peer: Peer,
@@ -41,18 +41,18 @@ pub(super) async fn report(
     Ok(Json(node.leading.receive_report(report)))
 }
 
-/// The leader's probe. It passes the same checks as an order.
+/// Handles the leader's link probe. The probe passes the same checks as an order.
 pub(super) async fn links(State(node): State<Arc<Node>>, peer: Peer) -> Answer<BrokenLinks> {
     leader_only(&node, &peer)?;
     Ok(Json(node_runtime::leading::reachability::broken_links(&node)))
 }
 
-/// The groups as this node knows them.
+/// Returns this node's view of the groups.
 pub(super) async fn groups(State(node): State<Arc<Node>>, _: Peer) -> Json<ClusterGroups> {
     Json(node_runtime::status::groups::groups_here(&node).await)
 }
 
-/// The leader asks what this node would lack in a failover.
+/// Reports to the leader what this node would lack in a failover.
 pub(super) async fn failover_probe(
     State(node): State<Arc<Node>>,
     peer: Peer,
@@ -62,8 +62,8 @@ pub(super) async fn failover_probe(
     Ok(Json(probe::respond(&node, history)))
 }
 
-/// The leader wants something done here. Which leader it is does not matter: what is ordered names the
-/// ownership that it is about.
+/// Executes an order from the leader. It does not matter which leader sent it, because the order names the ownership
+/// that it applies to.
 pub(super) async fn order(
     State(node): State<Arc<Node>>,
     peer: Peer,
@@ -76,7 +76,7 @@ pub(super) async fn order(
         .map_err(|why| Problem::new(ProblemKind::Conflict, why).into())
 }
 
-/// As [`order`], several.
+/// Executes a batch of orders, as [`handle_order`] does for one.
 pub(super) async fn orders(
     State(node): State<Arc<Node>>,
     peer: Peer,
@@ -95,11 +95,11 @@ fn leader_only(node: &Node, peer: &Peer) -> Result<(), Problem> {
     if leader.is_none_or(|leader| leader == peer.id) {
         return Ok(());
     }
-    let text = format!("{} does not lead as far as this node knows", peer.name);
+    let text = format!("{} is not the leader according to this node", peer.name);
     Err(Problem::new(ProblemKind::Unavailable, text))
 }
 
-/// Waits until what runs here follows the database as of then.
+/// Waits, with a timeout, until the local runner has applied the cluster database up to `revision`.
 async fn follow_database(node: &Arc<Node>, revision: Revision) {
     let Some(engine) = node.engine() else { return };
     let mut changes = engine.changes();
@@ -110,46 +110,46 @@ async fn follow_database(node: &Arc<Node>, revision: Revision) {
             }
         }
     };
-    // The runner refuses an order for which the state has not arrived.
+    // The timeout can be ignored: the runner rejects an order whose revision has not been applied.
     let _ = tokio::time::timeout(ORDER_REVISION_TIMEOUT, arrived).await;
     if let Some(id) = node.id().filter(|_| !node.running.has_applied(revision)) {
         node_runtime::running::applied(node, id, &engine.state());
     }
 }
 
-/// An agent on another node noted something.
+/// Receives a note from an agent on another node.
 pub(super) async fn note(State(node): State<Arc<Node>>, _: Peer, Body(note): Body<Note>) -> Json<()> {
     notes::take(&node, &note);
     Json(())
 }
 
-/// Another node tells what agents noted about it, and hears the same of this one.
+/// Receives the agent notes about another node, and returns the notes about this node.
 pub(super) async fn notes(
     State(node): State<Arc<Node>>,
     peer: Peer,
-    Body(told): Body<OwnNotes>,
+    Body(received): Body<OwnNotes>,
 ) -> Answer<OwnNotes> {
-    if told.node != peer.name {
-        let text = format!("node {} does not speak for node {}", peer.name, told.node);
+    if received.node != peer.name {
+        let text = format!("node {} may not act on behalf of node {}", peer.name, received.node);
         return Err(Problem::new(ProblemKind::Forbidden, text).into());
     }
-    notes::take_own(&node, peer.id, &told);
+    notes::take_own(&node, peer.id, &received);
     Ok(Json(notes::own(&node)))
 }
 
-/// Something happens to a copy on another node.
-pub(super) async fn happens(State(node): State<Arc<Node>>, _: Peer, Body(what): Body<Happens>) -> Json<()> {
-    // Agents look up what they are notified of.
-    follow_database(&node, what.revision).await;
-    notify::notify_here(&node, what, notify::PATIENCE).await;
+/// Receives a notification about a clone instance on another node.
+pub(super) async fn happens(State(node): State<Arc<Node>>, _: Peer, Body(notification): Body<Happens>) -> Json<()> {
+    // Agents query the cluster state when they are notified, so the state must be current.
+    follow_database(&node, notification.revision).await;
+    notify::notify_here(&node, notification, notify::PATIENCE).await;
     Json(())
 }
 
-/// A node speaks for itself.
+/// Rejects a request that a peer makes on behalf of another node.
 fn own_word(peer: &Peer, node: model::NodeId) -> Result<(), Problem> {
     if peer.id == node {
         return Ok(());
     }
-    let text = format!("node {} does not speak for node number {node}", peer.name);
+    let text = format!("node {} may not act on behalf of node number {node}", peer.name);
     Err(Problem::new(ProblemKind::Forbidden, text))
 }

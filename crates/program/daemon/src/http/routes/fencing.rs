@@ -21,8 +21,8 @@ const REST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Held for the whole operation.
 static FENCING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Drains a node, fences it, verifies that it has rebooted, and resumes it. Responds when all of that is done, and continues
-/// if the client disconnects. The responding node runs the fence agent, so it must be another node.
+/// Drains a node, fences it, verifies that it has rebooted, and resumes it. Responds when the operation is complete,
+/// and continues if the client disconnects. The responding node runs the fence agent, so it must not be the target.
 #[utoipa::path(post, path = "/v1/nodes/{name}/fence", params(("name" = String, Path)), request_body = FenceRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn fence_node(
@@ -37,7 +37,7 @@ pub async fn fence_node(
         let text = format!("the timeout must be between 1 and {} seconds", FenceRequest::MAX_TIMEOUT_S);
         return Err(Problem::new(ProblemKind::BadRequest, text).into());
     }
-    let only_one = FENCING.try_lock().map_err(|_| {
+    let guard = FENCING.try_lock().map_err(|_| {
         Problem::new(ProblemKind::Conflict, "another `node fence` is in progress")
             .next("steadfast events --follow")
     })?;
@@ -47,10 +47,10 @@ pub async fn fence_node(
     require_successors(&node, &target).await.map_err(|problem| problem.next(next))?;
     fence.start(&node, actor.clone()).await?;
     let finished = tokio::spawn(async move {
-        let _only_one = only_one;
+        let _guard = guard;
         fence.finish(&node, actor, Duration::from_secs(timeout_s)).await
     });
-    Ok(Json(finished.await.map_err(|error| internal("the fence", &error))??))
+    Ok(Json(finished.await.map_err(|error| internal("the fencing task failed", &error))??))
 }
 
 async fn wait_for_rest(node: &Arc<Node>) -> Result<(), Problem> {

@@ -1,4 +1,4 @@
-//! Requests about groups, and about the cluster as a whole.
+//! Routes for groups and for cluster-wide maintenance mode.
 
 use crate::http::body::Body;
 use crate::http::caller::{Operator, Viewer};
@@ -14,14 +14,14 @@ use node_runtime::problems::rejected;
 use planner::View;
 use std::sync::Arc;
 
-/// The groups, and what runs of them where.
+/// Lists the groups, with their state and owner nodes.
 #[utoipa::path(get, path = "/v1/groups",
     responses((status = 200, body = [GroupShown]), (status = "default", body = Problem)))]
 pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<GroupShown>> {
     Ok(Json(node_runtime::status::groups::cluster_groups(&node).await.groups))
 }
 
-/// Wants a group to run.
+/// Requests that a group be brought online.
 #[utoipa::path(post, path = "/v1/groups/{name}/online", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn online(
@@ -30,13 +30,13 @@ pub async fn online(
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     let group = existing_group(&node, &name)?;
-    let text = format!("group {group} is wanted online");
+    let text = format!("group {group} is set to online");
     try_again(&node, &actor, &group).await?;
     let command = Command::SetGroup { group, change: GroupChange::Online };
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
 }
 
-/// Forgets the failures of a group: whoever wants it online has it tried at once, wherever it may be.
+/// Clears the failure history of a group, so that a request to bring it online is tried at once on any eligible node.
 pub(super) async fn try_again(node: &Node, actor: &Actor, group: &GroupName) -> Result<(), Problem> {
     let state = node.state();
     let has_failed = |record: &GroupRecord| !record.failures.is_empty() || !record.failovers.is_empty();
@@ -47,7 +47,7 @@ pub(super) async fn try_again(node: &Node, actor: &Actor, group: &GroupName) -> 
     Ok(())
 }
 
-/// Wants a group not to run, until it is wanted online again.
+/// Requests that a group be taken offline. It stays offline until it is set online again.
 #[utoipa::path(post, path = "/v1/groups/{name}/offline", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn offline(
@@ -56,13 +56,13 @@ pub async fn offline(
     Path(name): Path<String>,
 ) -> Answer<Changed> {
     let group = existing_group(&node, &name)?;
-    let text = format!("group {group} is wanted offline");
+    let text = format!("group {group} is set to offline");
     let command = Command::SetGroup { group, change: GroupChange::Offline };
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
 }
 
-/// Wants a group to run on a node; on none in particular: on the best one that it is not on. Refused where it
-/// cannot be.
+/// Requests that a group be moved to the given node or, if none is given, to the best other node. Fails if the group
+/// cannot run there.
 #[utoipa::path(post, path = "/v1/groups/{name}/move", params(("name" = String, Path)),
     request_body = MoveRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
@@ -74,11 +74,11 @@ pub async fn relocate(
 ) -> Answer<Changed> {
     let group = existing_group(&node, &name)?;
     if request.cancel {
-        let text = format!("group {group} is no more asked to be anywhere in particular");
+        let text = format!("the move request for group {group} was cancelled");
         let command = Command::SetGroup { group, change: GroupChange::Move(None) };
         return Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }));
     }
-    // Otherwise the answer would be that no other node can have the group, which is true and not the reason.
+    // Check the quorum first. Otherwise the error would be that no other node can run the group, which hides the cause.
     let quorum = node.quorum();
     if !quorum.in_reach() {
         return Err(node.no_quorum(&quorum, false).into());
@@ -93,7 +93,7 @@ pub async fn relocate(
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
 }
 
-/// Where a group would be moved, or why it cannot be.
+/// Returns the node to which a group would be moved, or the reason why it cannot be moved.
 pub(super) fn destination(
     spec: &model::desired::ClusterSpec,
     view: &View,
@@ -113,19 +113,19 @@ pub(super) fn destination(
     }
     let known = view.groups.get(group);
     let is_here = |name: &NodeName| {
-        let copies = known.map_or(&[][..], |known| &known.copies);
-        let has_primary = copies.iter().any(|copy| copy.primary);
-        copies.iter().any(|copy| copy.owned && copy.node == *name && copy.primary == has_primary)
+        let instances = known.map_or(&[][..], |known| &known.copies);
+        let has_primary = instances.iter().any(|instance| instance.primary);
+        instances.iter().any(|instance| instance.owned && instance.node == *name && instance.primary == has_primary)
     };
     let preferred = spec.group(group).map_or(&[][..], |spec| &spec.preferred_owners);
     let others = view.nodes.iter().map(|node| &node.name).filter(|name| !preferred.contains(name));
     let mut candidates = preferred.iter().chain(others).filter(|name| !is_here(name));
     candidates.find(|name| refusal(spec, view, group, name).is_none()).cloned().ok_or_else(|| {
-        conflict(format!("no other node can have group {group}")).next(format!("steadfast explain {group}"))
+        conflict(format!("no other node can run group {group}")).next(format!("steadfast explain {group}"))
     })
 }
 
-/// Leaves a group alone, or no more.
+/// Turns maintenance mode on or off for a group.
 #[utoipa::path(post, path = "/v1/groups/{name}/maintenance", params(("name" = String, Path)),
     request_body = MaintenanceRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
@@ -137,14 +137,14 @@ pub async fn maintenance(
 ) -> Answer<Changed> {
     let group = existing_group(&node, &name)?;
     let text = match request.on {
-        true => format!("group {group} is in maintenance: nothing is started, stopped or moved of it"),
-        false => format!("group {group} is not in maintenance any more"),
+        true => format!("group {group} is in maintenance mode: its resources are not started, stopped or moved"),
+        false => format!("group {group} is no longer in maintenance mode"),
     };
     let command = Command::SetGroup { group, change: GroupChange::Maintenance(request.on) };
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
 }
 
-/// Leaves everything alone, or no more.
+/// Turns maintenance mode on or off for the whole cluster.
 #[utoipa::path(post, path = "/v1/maintenance", request_body = MaintenanceRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn maintenance_of_all(
@@ -153,14 +153,14 @@ pub async fn maintenance_of_all(
     Body(request): Body<MaintenanceRequest>,
 ) -> Answer<Changed> {
     let text = match request.on {
-        true => "the cluster is in maintenance: nothing is started, stopped or moved",
-        false => "the cluster is not in maintenance any more",
+        true => "the cluster is in maintenance mode: no resources are started, stopped or moved",
+        false => "the cluster is no longer in maintenance mode",
     };
     let written = node.write(actor, Command::SetMaintenance { on: request.on }).await?;
     Ok(Json(Changed { revision: written.revision.0, text: text.to_owned() }))
 }
 
-/// A group of the file, by its name.
+/// Parses a group name, and checks that the cluster configuration defines the group.
 pub(super) fn existing_group(node: &Node, name: &str) -> Result<GroupName, Problem> {
     let state = node.state();
     let group: Option<GroupName> = name.parse().ok();

@@ -1,4 +1,4 @@
-//! Nodes.
+//! Routes that list nodes and change their state.
 
 use crate::http::caller::{Administrator, Operator, Viewer};
 use crate::http::problem::Answer;
@@ -11,21 +11,21 @@ use node_runtime::Node;
 use node_runtime::problems::rejected;
 use std::sync::Arc;
 
-/// The members.
+/// Lists the cluster members.
 #[utoipa::path(get, path = "/v1/nodes", responses((status = 200, body = Vec<NodeShown>)))]
 pub async fn list(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<NodeShown>> {
     Ok(Json(node_runtime::status::status(&node).await.nodes))
 }
 
-/// One member.
+/// Returns one cluster member.
 #[utoipa::path(get, path = "/v1/nodes/{name}", params(("name" = String, Path)),
     responses((status = 200, body = NodeShown), (status = "default", body = Problem)))]
 pub async fn show(State(node): State<Arc<Node>>, _: Viewer, Path(name): Path<String>) -> Answer<NodeShown> {
-    let found = node_runtime::status::status(&node).await.nodes.into_iter().find(|shown| shown.name == name);
+    let found = node_runtime::status::status(&node).await.nodes.into_iter().find(|member| member.name == name);
     Ok(Json(found.ok_or_else(|| unknown(name))?))
 }
 
-/// Removes a member for good: it cannot vote, run anything, or come back with its certificate.
+/// Evicts a member permanently. It can no longer vote, run resources, or rejoin with its certificate.
 #[utoipa::path(post, path = "/v1/nodes/{name}/evict", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn evict(
@@ -36,11 +36,11 @@ pub async fn evict(
     let target: NodeName = name.parse().map_err(|_| unknown(name))?;
     can_be_spared(&node, &target)?;
     let written = node.write(actor, Command::Evict { node: target.clone() }).await?;
-    let text = format!("node {target} was evicted; its certificate is refused from now on");
+    let text = format!("node {target} was evicted; its certificate is no longer accepted");
     Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
-/// Uses a node again: what should rather be there may come back.
+/// Resumes a paused or drained node. Groups that prefer the node may fail back to it.
 #[utoipa::path(post, path = "/v1/nodes/{name}/resume", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn resume(
@@ -48,10 +48,10 @@ pub async fn resume(
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
-    intend(&node, actor, name, NodeIntent::Active, "is used").await
+    intend(&node, actor, name, NodeIntent::Active, "was resumed").await
 }
 
-/// Moves everything away from a node, and gives it nothing more.
+/// Drains a node: moves all groups away and places no new groups on it.
 #[utoipa::path(post, path = "/v1/nodes/{name}/drain", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn drain(
@@ -59,10 +59,10 @@ pub async fn drain(
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
-    intend(&node, actor, name, NodeIntent::Draining, "is drained: what it has moves away").await
+    intend(&node, actor, name, NodeIntent::Draining, "is draining: its groups are moved to other nodes").await
 }
 
-/// Leaves a node what it has, and gives it nothing more.
+/// Pauses a node: it keeps its groups, and no new groups are placed on it.
 #[utoipa::path(post, path = "/v1/nodes/{name}/pause", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn pause(
@@ -70,18 +70,19 @@ pub async fn pause(
     Operator(actor): Operator,
     Path(name): Path<String>,
 ) -> Answer<Changed> {
-    intend(&node, actor, name, NodeIntent::Paused, "is paused: it keeps what it has, and gets nothing more")
+    intend(&node, actor, name, NodeIntent::Paused, "is paused: it keeps its groups and receives no new ones")
         .await
 }
 
-async fn intend(node: &Node, actor: Actor, name: String, intent: NodeIntent, what: &str) -> Answer<Changed> {
+async fn intend(node: &Node, actor: Actor, name: String, intent: NodeIntent, outcome: &str) -> Answer<Changed> {
     let target: NodeName = name.parse().map_err(|_| unknown(name))?;
-    let text = format!("node {target} {what}");
+    let text = format!("node {target} {outcome}");
     let written = node.write(actor, Command::SetNodeIntent { node: target, intent }).await?;
     Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
-/// Vouches that a node runs nothing: what it had is free at once. Refused while it is heard from.
+/// Confirms that a node is down and runs no resources, so that its groups can be taken over immediately. Fails while
+/// the node is still in contact with the cluster.
 #[utoipa::path(post, path = "/v1/nodes/{name}/confirm-down", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn confirm_down(
@@ -93,9 +94,9 @@ pub async fn confirm_down(
     Ok(Json(node_runtime::confirm_down::confirm_down(&node, actor, &target).await?))
 }
 
-/// A voter whose absence would leave the others without a majority is not evicted: its removal would
-/// need the very majority that it takes away, and nothing could be changed any more. Where there is no
-/// majority now, the write itself says so.
+/// Rejects the eviction of a voter if the remaining voters would have no majority. The removal would need the majority
+/// that it takes away, and no further change could be committed. If there is no quorum now, the check passes and the
+/// write reports the error.
 pub(super) fn can_be_spared(node: &Node, target: &NodeName) -> Result<(), Problem> {
     let state = node.state();
     let Some((id, _)) = state.member_named(target) else { return Ok(()) };
@@ -112,8 +113,8 @@ pub(super) fn can_be_spared(node: &Node, target: &NodeName) -> Result<(), Proble
         return Ok(());
     }
     let text = format!(
-        "without {target}, {present} of {} voters would be there, and {needed} are needed: the cluster would \
-         stand still; missing: {}",
+        "evicting {target} would leave the cluster without quorum: {present} of {} voters would be up, and {needed} \
+         are required (missing: {})",
         rest.len(),
         missing.join(", ")
     );

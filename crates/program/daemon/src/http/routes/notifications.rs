@@ -1,4 +1,4 @@
-//! Tests of notifications. Any node may have to send one, so each is tried.
+//! Test notifications. Any node may have to send a notification, so the test runs on every node.
 
 use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer};
@@ -14,19 +14,19 @@ use peer_network::paths;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longer than one delivery may take.
+/// The timeout of a request to another node. It exceeds the timeout of one delivery.
 const LIMIT: Duration = Duration::from_secs(25);
 
 fn channel(node: &Node, name: &str) -> Result<Channel, Problem> {
     let found =
-        node.state().spec.notify.iter().find(|it| it.name.as_str() == name).map(|it| it.channel.clone());
+        node.state().spec.notify.iter().find(|notify| notify.name.as_str() == name).map(|notify| notify.channel.clone());
     found.ok_or_else(|| {
-        Problem::new(ProblemKind::NotFound, format!("no [[notify]] named `{name}` is in use"))
+        Problem::new(ProblemKind::NotFound, format!("the cluster configuration has no [[notify]] named `{name}`"))
             .next("steadfast export")
     })
 }
 
-/// Has every node that is up deliver a test event to a `[[notify]]`, once.
+/// Sends one test event to a `[[notify]]` destination from every node that is up.
 #[utoipa::path(post, path = "/v1/notify/{name}/test", params(("name" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn test_notification(
@@ -49,15 +49,15 @@ pub async fn test_notification(
     let results = futures::future::join_all(deliveries).await;
     let failures: Vec<_> = results.iter().filter_map(|result| result.clone().err()).collect();
     if !failures.is_empty() {
-        let text = format!("the test of {name} has failed {}", failures.join("; "));
+        let text = format!("the test notification to {name} failed {}", failures.join("; "));
         return Err(Problem::new(ProblemKind::Conflict, text)
-            .next(format!("install or mend that program; then: steadfast notify test {name}"))
+            .next(format!("install or repair the delivery program, then run: steadfast notify test {name}"))
             .into());
     }
     let senders: Vec<_> = results.into_iter().flatten().collect();
     Ok(Json(Changed {
         revision: state.revision.0,
-        text: format!("a test was sent to {name} from {}", senders.join(", ")),
+        text: format!("a test notification was sent to {name} from {}", senders.join(", ")),
     }))
 }
 

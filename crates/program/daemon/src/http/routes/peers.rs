@@ -1,4 +1,4 @@
-//! Requests of other nodes.
+//! Handlers for requests from other nodes.
 
 use super::events::own_events;
 use crate::http::body::Body;
@@ -27,18 +27,18 @@ fn no_engine(node: &Node) -> Problem {
     Problem::new(ProblemKind::Unavailable, node_runtime::status::why_not(node).0)
 }
 
-/// A message of the engine.
+/// Passes a Raft message to the engine.
 pub(super) async fn raft(
     State(node): State<Arc<Node>>,
     peer: Peer,
     message: Bytes,
 ) -> Result<Vec<u8>, crate::http::problem::Failed> {
     let engine = node.engine().ok_or_else(|| no_engine(&node))?;
-    let answer = engine.handle(peer.id, &message).await;
-    Ok(answer.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
+    let response = engine.handle(peer.id, &message).await;
+    Ok(response.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
 }
 
-/// A write that another node has taken.
+/// Proposes a write that another node has forwarded.
 pub(super) async fn propose(
     State(node): State<Arc<Node>>,
     peer: Peer,
@@ -58,41 +58,41 @@ pub(super) async fn propose(
     }
 }
 
-/// A node speaks for itself, for its own local users, and for those whose credential it has checked.
+/// Checks that a peer acts only for itself, for its own local users, or for a credential that it has authenticated.
 fn own_actor(peer: &NodeName, actor: &Actor) -> Result<(), Problem> {
     match actor {
         Actor::Node(name) | Actor::Local { node: name, .. } if name != peer => {
-            Err(Problem::new(ProblemKind::Forbidden, format!("node {peer} does not speak for node {name}")))
+            Err(Problem::new(ProblemKind::Forbidden, format!("node {peer} may not act on behalf of node {name}")))
         }
         _ => Ok(()),
     }
 }
 
-/// A daemon that has started.
+/// Handles the hello request with which a daemon announces its incarnation.
 pub(super) async fn hello(
     State(node): State<Arc<Node>>,
     AnyLife(peer): AnyLife,
     Body(hello): Body<Hello>,
 ) -> Answer<HelloAnswer> {
     if hello.node != peer.id {
-        let text = format!("node {} says hello as node number {}", peer.name, hello.node);
+        let text = format!("node {} sent a hello request on behalf of node number {}", peer.name, hello.node);
         return Err(Problem::new(ProblemKind::Forbidden, text).into());
     }
     Ok(Json(hello::answer(&node, peer.from.ip(), &peer.name, &hello)))
 }
 
-/// The members as this node knows them.
+/// Returns the members that this node knows.
 pub(super) async fn members(State(node): State<Arc<Node>>, _: AnyLife) -> Answer<Vec<MemberHint>> {
     Ok(Json(node.book.members()))
 }
 
-/// What a witness may know.
+/// Returns the subset of the cluster state that a witness may read.
 pub(super) async fn witness(State(node): State<Arc<Node>>, _: AnyLife) -> Answer<WitnessBriefing> {
     let (state, members) = (node.state(), node.book.members());
     Ok(Json(WitnessBriefing { revision: state.revision, profile: state.spec.profile, members }))
 }
 
-/// The end of this node's log, for a node that is about to force a quorum.
+/// Summarizes the end of this node's Raft log, for a node that is about to force a quorum.
 pub(super) async fn log_summary(
     State(node): State<Arc<Node>>,
     _: Peer,
@@ -101,12 +101,12 @@ pub(super) async fn log_summary(
     Ok(Json(node_runtime::force::survivors::log_summary(&node, &lost)?))
 }
 
-/// The free space for this node's data directory, in bytes.
+/// Returns the free space for this node's data directory, in bytes.
 pub(super) async fn free_space(State(node): State<Arc<Node>>, _: Peer) -> Answer<Option<u64>> {
     Ok(Json(node_data::disk_space::free_bytes(node.dir.path())))
 }
 
-/// This node's own events.
+/// Queries this node's event log.
 pub(super) async fn events(
     State(node): State<Arc<Node>>,
     _: AnyLife,
@@ -115,7 +115,7 @@ pub(super) async fn events(
     Ok(Json(own_events(&node, query)?))
 }
 
-/// The planner's input, as this node has it now, or had it when it made a plan.
+/// Returns the planner input of this node: the current one, or that of a recorded plan.
 pub(super) async fn plan_inputs(
     State(node): State<Arc<Node>>,
     _: AnyLife,
@@ -127,7 +127,7 @@ pub(super) async fn plan_inputs(
     }))
 }
 
-/// The plans that this node made.
+/// Lists the plans that this node has recorded.
 pub(super) async fn plans(
     State(node): State<Arc<Node>>,
     _: AnyLife,
@@ -136,13 +136,13 @@ pub(super) async fn plans(
     Ok(Json(super::plan::made(&node, &query)?))
 }
 
-/// The types that this node's monitors have.
+/// Lists the resource types that this node's resource monitors provide.
 pub(super) async fn types(State(node): State<Arc<Node>>, _: Peer) -> Answer<Vec<TypeStanding>> {
     let unavailable = |why: String| Problem::new(ProblemKind::Unavailable, why);
     Ok(Json(node.monitors.types().await.map_err(unavailable)?))
 }
 
-/// The components of this node; read anew, if so wanted.
+/// Returns this node's component inventory, after a rescan if requested.
 pub(super) async fn components(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
@@ -151,39 +151,39 @@ pub(super) async fn components(
     Ok(Json(own_inventory(&components, request).await))
 }
 
-/// A piece of a file that was validated, out of what is kept here.
+/// Returns a chunk of a validated file that this node has retained.
 pub(super) async fn content(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
-    Body(wanted): Body<PieceRequest>,
+    Body(request): Body<PieceRequest>,
 ) -> Result<Vec<u8>, crate::http::problem::Failed> {
-    let read = scheduling::run_ordinary(move || rollouts::read_piece(&components, &wanted)).await;
+    let read = scheduling::run_ordinary(move || rollouts::read_piece(&components, &request)).await;
     let piece = read.unwrap_or_else(|error| Err(error.to_string()));
     Ok(piece.map_err(|why| Problem::new(ProblemKind::NotFound, why))?)
 }
 
-/// The hash of a package's file that is kept here.
+/// Returns the hash of a package file that this node has retained.
 pub(super) async fn package(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
-    Body(wanted): Body<PackageVersion>,
+    Body(request): Body<PackageVersion>,
 ) -> Answer<ContentHash> {
-    let found = scheduling::run_ordinary(move || rollouts::kept_package(&components, &wanted)).await;
+    let found = scheduling::run_ordinary(move || rollouts::kept_package(&components, &request)).await;
     let found = found.unwrap_or_else(|error| Err(error.to_string()));
     Ok(Json(found.map_err(|why| Problem::new(ProblemKind::NotFound, why))?))
 }
 
-/// Fetches what a bundle brings, before this node's turn comes.
+/// Prefetches the contents of a bundle, before the rollout reaches this node.
 pub(super) async fn provide(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
-    Body(wanted): Body<Provision>,
+    Body(request): Body<Provision>,
 ) -> Answer<()> {
     let unavailable = |why: String| Problem::new(ProblemKind::Unavailable, why);
-    Ok(Json(rollouts::provide(&components, &wanted).await.map_err(unavailable)?))
+    Ok(Json(rollouts::provide(&components, &request).await.map_err(unavailable)?))
 }
 
-/// The present activity of this node in a rollout.
+/// Returns this node's current activity in a rollout.
 pub(super) async fn rollout(
     Extension(components): Extension<component_manager::Node>,
     _: Peer,
@@ -191,34 +191,34 @@ pub(super) async fn rollout(
     Ok(Json(components.rollout_activity()))
 }
 
-/// The description of a type.
+/// Returns the description of a resource type.
 pub(super) async fn describe_type(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(kind): Body<TypeName>,
 ) -> Answer<TypeDescription> {
-    let nothing = |why: String| Problem::new(ProblemKind::NotFound, why);
-    Ok(Json(node.monitors.describe(&kind).await.map_err(nothing)?))
+    let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
+    Ok(Json(node.monitors.describe(&kind).await.map_err(not_found)?))
 }
 
-/// The description of a type in a library, which another node needs before the type is registered.
+/// Returns the description of a type in a plug-in library, which another node needs before the type is registered.
 pub(super) async fn describe_library_type(
     State(node): State<Arc<Node>>,
     _: Peer,
     Body(LibraryType { kind, library }): Body<LibraryType>,
 ) -> Answer<TypeDescription> {
-    let nothing = |why: String| Problem::new(ProblemKind::NotFound, why);
-    Ok(Json(node.monitors.describe_in(&kind, &library).await.map_err(nothing)?))
+    let not_found = |why: String| Problem::new(ProblemKind::NotFound, why);
+    Ok(Json(node.monitors.describe_in(&kind, &library).await.map_err(not_found)?))
 }
 
-/// A node that wants to join; the only path for those whom nobody knows.
+/// Handles a join request. This is the only peer route that does not require a member certificate.
 pub(super) async fn join_request(
     State(node): State<Arc<Node>>,
     Extension(connection): Extension<Connection>,
     Body(request): Body<JoinRequest>,
 ) -> Answer<JoinAnswer> {
     let Connection::Tls { from, .. } = connection else {
-        return Err(Problem::new(ProblemKind::BadRequest, "a join request comes over the network").into());
+        return Err(Problem::new(ProblemKind::BadRequest, "join requests must be sent over TLS").into());
     };
     Ok(Json(enter::admit(&node, from, request).await?))
 }

@@ -1,4 +1,4 @@
-//! Plans: what would be done, what it is made of, and what was decided.
+//! Routes for the current plan, the planner input and the plan history.
 
 use crate::http::body::Query;
 use crate::http::caller::{Viewer, role_of};
@@ -17,16 +17,16 @@ use planner::hypothesis::Hypothesis;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long another node may take.
+/// The timeout of a request to another node.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// How many plans are listed where nothing is asked for.
+/// The number of plans that are listed if the query has no limit.
 const USUAL_LIMIT: u32 = 100;
 
-/// How many at most.
+/// The maximum number of plans in one response.
 const MOST: u32 = 10_000;
 
-/// What would be done, as `steadfast plan --json` prints it; changes nothing.
+/// Computes a plan without executing it, in the format of `steadfast plan --json`.
 #[utoipa::path(get, path = "/v1/plan", params(("if" = Option<String>, Query)),
     responses((status = 200, body = Object), (status = "default", body = Problem)))]
 pub async fn plan(
@@ -38,18 +38,18 @@ pub async fn plan(
     let suppose = query.suppose.unwrap_or_default();
     for text in suppose.split(',').filter(|text| !text.is_empty()) {
         let bad = |why: String| Problem::new(ProblemKind::BadRequest, why);
-        let one: Hypothesis = text.parse().map_err(|error| bad(format!("{error}")))?;
-        one.apply(&inputs.spec, &mut inputs.view).map_err(|error| bad(error.to_string()))?;
+        let hypothesis: Hypothesis = text.parse().map_err(|error| bad(format!("{error}")))?;
+        hypothesis.apply(&inputs.spec, &mut inputs.view).map_err(|error| bad(error.to_string()))?;
     }
     let planned = scheduling::run_ordinary(move || {
         let plan = [planner::plan(&inputs.spec, &inputs.view)];
         serde_json::to_value(planner::answer::Answer::new(&inputs.spec, &plan))
     });
-    let planned = planned.await.map_err(|error| internal("planning", &error))?;
-    Ok(Json(planned.map_err(|error| internal("a plan", &error))?))
+    let planned = planned.await.map_err(|error| internal("planning failed", &error))?;
+    Ok(Json(planned.map_err(|error| internal("could not serialize the plan", &error))?))
 }
 
-/// What a plan is made of: now, as the leader knows it, or as it was when a plan was made.
+/// Returns the planner input: the leader's current input, or the input of a recorded plan.
 #[utoipa::path(get, path = "/v1/plan/inputs",
     params(("at" = Option<u64>, Query), ("node" = Option<String>, Query)),
     responses((status = 200, body = PlanInputs), (status = "default", body = Problem)))]
@@ -75,17 +75,17 @@ pub(super) async fn inputs_at(node: &Node, query: PlanInputsQuery) -> Answer<Pla
         return Err(Problem::new(ProblemKind::NotFound, text).next("steadfast node list").into());
     };
     let query = PlanInputsQuery { at: Some(seq), node: None };
-    let answer = node.call_json(other.id, paths::PLAN_INPUTS, &query, LIMIT).await;
-    Ok(Json(answer.map_err(|error| {
+    let response = node.call_json(other.id, paths::PLAN_INPUTS, &query, LIMIT).await;
+    Ok(Json(response.map_err(|error| {
         match error {
             peer_network::links::CallError::Refused(problem) => problem,
-            error => Problem::new(ProblemKind::Unavailable, format!("{name} did not answer: {error}"))
+            error => Problem::new(ProblemKind::Unavailable, format!("the request to {name} failed: {error}"))
                 .next("steadfast plan --history"),
         }
     })?))
 }
 
-/// The plans that nodes made while they led.
+/// Lists the plans that each node computed while it was the leader.
 #[utoipa::path(get, path = "/v1/plans", params(("limit" = Option<u32>, Query)),
     responses((status = 200, body = PlansMade), (status = "default", body = Problem)))]
 pub async fn list(
@@ -95,11 +95,11 @@ pub async fn list(
 ) -> Answer<PlansMade> {
     let mut found = PlansMade { plans: made(&node, &query)?, silent: Vec::new() };
     let others = node.others();
-    let answers = others.iter().map(|other| async {
+    let responses = others.iter().map(|other| async {
         (other.name.to_string(), node.call_json::<Vec<PlanMade>>(other.id, paths::PLANS, &query, LIMIT).await)
     });
-    for (node, answer) in futures::future::join_all(answers).await {
-        match answer {
+    for (node, response) in futures::future::join_all(responses).await {
+        match response {
             Ok(plans) => found.plans.extend(plans),
             Err(error) => found.silent.push(Silent { node, reason: error.to_string() }),
         }
@@ -114,21 +114,21 @@ fn limit(query: &PlansQuery) -> usize {
     query.limit.unwrap_or(USUAL_LIMIT).min(MOST) as usize
 }
 
-/// The plans that this node made.
+/// Returns the latest plans that this node has recorded.
 pub(super) fn made(node: &Node, query: &PlansQuery) -> Result<Vec<PlanMade>, Problem> {
-    node.plan_record.latest(limit(query)).map_err(|why| internal("the record of plans", &why))
+    node.plan_record.latest(limit(query)).map_err(|why| internal("could not read the plan history", &why))
 }
 
-/// The inputs of a recorded plan of this node.
+/// Returns the input of a plan that this node has recorded.
 pub(super) fn recorded(node: &Node, seq: u64) -> Result<PlanInputs, Problem> {
-    let found = node.plan_record.inputs(seq).map_err(|why| internal("the record of plans", &why))?;
+    let found = node.plan_record.inputs(seq).map_err(|why| internal("could not read the plan history", &why))?;
     found.ok_or_else(|| {
-        let text = format!("{} has made no plan {seq}, or keeps it no more", node.name());
+        let text = format!("plan {seq} does not exist on {} or is no longer retained", node.name());
         Problem::new(ProblemKind::NotFound, text).next("steadfast plan --history")
     })
 }
 
-/// The planner's input as this node has it now.
+/// Returns this node's current planner input.
 pub(crate) fn own_inputs(node: &Node) -> PlanInputs {
     let (state, view) = node_runtime::forecast::inputs_for_hypotheses(node);
     let gaps = view.conditions.quorum_gaps_ms.iter().map(|(lost, ms)| quorum_gap(lost, *ms));
@@ -154,19 +154,19 @@ fn quorum_gap(lost: &NodeName, ms: u64) -> String {
 
 fn shares_power(node: &NodeName) -> String {
     format!(
-        "if {node} loses its power, its fence device does too: groups that need it then wait for `steadfast node \
-         confirm-down {node}`. A second device in `fence`, such as a switched outlet, or a watchdog prevents that"
+        "if {node} loses power, so does its fence device, and groups that require fencing wait for `steadfast node \
+         confirm-down {node}`. A watchdog or a second device in `fence`, such as a switched outlet, prevents that"
     )
 }
 
-/// The planner's input as the leader has it now; as this node has it, if no leader answers.
+/// Returns the leader's current planner input, or this node's if no leader responds.
 pub(crate) async fn leader_inputs(node: &Node) -> PlanInputs {
     let leader = node.quorum().leader.filter(|leader| Some(*leader) != node.id());
     if let Some(leader) = leader {
         let query = PlanInputsQuery::default();
         match node.call_json(leader, paths::PLAN_INPUTS, &query, LIMIT).await {
             Ok(inputs) => return inputs,
-            Err(error) => tracing::info!(%error, "the leader did not say what it knows"),
+            Err(error) => tracing::info!(%error, "could not retrieve the planner input from the leader"),
         }
     }
     own_inputs(node)

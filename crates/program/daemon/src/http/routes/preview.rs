@@ -1,4 +1,4 @@
-//! Previews: the effect that a change would have, and the command that makes it.
+//! Previews: the effect that a change would have, and the equivalent command.
 
 pub(super) mod effects;
 
@@ -16,10 +16,11 @@ use model::stored::{Actor, Role};
 use node_runtime::{Node, confirm_down};
 use std::sync::Arc;
 
-/// How long each node of a rollout is watched, as on the command line.
+/// The soak time for each node in a rollout, in seconds. It equals the default of the CLI.
 pub(super) const SOAK_S: u64 = 5;
 
-/// The effect that a change would have; changes nothing. Verbs of administrators are previewed for administrators only.
+/// Previews the effect of a change without making it. A verb that requires the administrator role can only be
+/// previewed by an administrator.
 #[utoipa::path(get, path = "/v1/preview",
     params(("verb" = inline(Verb), Query), ("subject" = Option<String>, Query), ("to" = Option<String>, Query),
         ("reason" = Option<String>, Query), ("credentials" = Option<String>, Query)),
@@ -76,7 +77,7 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
             Ok(())
         }
         SubjectKind::Nothing => bad(format!("`{verb}` takes no subject")),
-        _ if subject.is_empty() => bad(format!("`{verb}` needs a subject")),
+        _ if subject.is_empty() => bad(format!("`{verb}` requires a subject")),
         _ if confirmed_member(node, intent).is_some_and(|found| found.is_ok()) => Ok(()),
         SubjectKind::Group | SubjectKind::GroupOrAll => groups::existing_group(node, subject).map(drop),
         SubjectKind::Node | SubjectKind::NodeOrAll => {
@@ -84,22 +85,22 @@ fn check_subject(node: &Node, intent: &Intent) -> Result<(), Problem> {
         }
         SubjectKind::Resource => {
             let Some((group, name)) = subject.split_once('/') else {
-                return bad(format!("`{verb}` needs GROUP/RESOURCE"));
+                return bad(format!("`{verb}` requires GROUP/RESOURCE"));
             };
             let mut resources =
                 state.spec.group(&parse(group)?).into_iter().flat_map(|group| &group.resources);
-            resources.find(|one| one.name.as_str() == name).map(drop).ok_or_else(|| missing("resource"))
+            resources.find(|resource| resource.name.as_str() == name).map(drop).ok_or_else(|| missing("resource"))
         }
         SubjectKind::Text => Ok(()),
     }
 }
 
-/// For `confirm-down`: the member that it applies to, which may be an evicted one.
+/// For `confirm-down`, returns the target member, which may already be evicted.
 fn confirmed_member(node: &Node, intent: &Intent) -> Option<Result<model::NodeName, Problem>> {
     (intent.verb == Verb::ConfirmDown).then(|| confirm_down::target(node, &parse(&intent.subject)?))
 }
 
-/// The command as a shell takes it.
+/// Formats the equivalent command, quoted for a shell.
 fn command_line(intent: &Intent) -> String {
     let quoted = |text: &str| match text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:".contains(c)) {
         true => text.to_owned(),
@@ -120,7 +121,8 @@ fn reason(intent: &Intent) -> &str {
     if intent.reason.is_empty() { "WHY" } else { &intent.reason }
 }
 
-/// The effects that are no steps of a plan, or the refusal. `drained` gets the nodes that a rollout would drain in turn.
+/// Returns the effects that are not plan steps, or the reason why the change would be rejected. Appends to `drained`
+/// the nodes that a rollout would drain in turn.
 async fn other_effects(
     node: &Arc<Node>,
     components: component_manager::Node,
@@ -135,9 +137,9 @@ async fn other_effects(
         Verb::Evict => Ok(nodes::can_be_spared(node, &parse(&intent.subject)?).map(|()| Vec::new())?),
         Verb::ConfirmDown => Ok(confirm_down::target(node, &parse(&intent.subject)?).map(|_| Vec::new())?),
         Verb::RolloutPause | Verb::RolloutResume | Verb::RolloutAbort
-            if state.rollout.as_ref().is_none_or(|it| it.is_over()) =>
+            if state.rollout.as_ref().is_none_or(|rollout| rollout.is_over()) =>
         {
-            conflict("no rollout is under way".to_owned())
+            conflict("no rollout is in progress".to_owned())
         }
         Verb::Repair => {
             let request = RolloutRequest { dry_run: true, ..repair_request(intent) };
@@ -150,12 +152,12 @@ async fn other_effects(
         Verb::Capture | Verb::Raise | Verb::Waive | Verb::Rollback => {
             let draft = baseline_draft(node, components, actor, intent).await?;
             drained.extend(
-                state.nodes.values().filter(|_| intent.verb == Verb::Rollback).map(|it| it.name.to_string()),
+                state.nodes.values().filter(|_| intent.verb == Verb::Rollback).map(|record| record.name.to_string()),
             );
             let changes = draft
                 .changes
                 .iter()
-                .map(|it| format!("{}: {} ({} → {})", it.path, it.direction, it.from, it.to));
+                .map(|change| format!("{}: {} ({} → {})", change.path, change.direction, change.from, change.to));
             Ok([format!("baseline {} is signed by the cluster", draft.generation)]
                 .into_iter()
                 .chain(changes)
@@ -170,14 +172,14 @@ pub(super) fn repair_request(intent: &Intent) -> RolloutRequest {
     RolloutRequest { nodes, soak_s: SOAK_S, ..RolloutRequest::default() }
 }
 
-/// The next baseline, if the cluster's own signature is enough for it.
+/// Drafts the next baseline. Fails if it changes nothing or needs more than the cluster's own signature.
 pub(super) async fn baseline_draft(
     node: &Arc<Node>,
     components: component_manager::Node,
     actor: Actor,
     intent: &Intent,
 ) -> Result<BaselineDraft, Failed> {
-    let mut wish = match intent.verb {
+    let mut request = match intent.verb {
         Verb::Capture => BaselineWish::new(BaselineKind::Capture),
         Verb::Raise => BaselineWish::new(BaselineKind::Raise),
         Verb::Rollback => BaselineWish::new(BaselineKind::Rollback),
@@ -187,13 +189,13 @@ pub(super) async fn baseline_draft(
             ..BaselineWish::new(BaselineKind::Rules)
         },
     };
-    wish.reason = intent.verb.needs_reason().then(|| reason(intent).to_owned());
+    request.reason = intent.verb.needs_reason().then(|| reason(intent).to_owned());
     let Json(draft) =
-        baseline::draft(State(node.clone()), Extension(components), Administrator(actor), Body(wish)).await?;
+        baseline::draft(State(node.clone()), Extension(components), Administrator(actor), Body(request)).await?;
     let refusal = match draft.signers_needed {
-        _ if draft.needless => "the present baseline says the same".to_owned(),
+        _ if draft.needless => "the current baseline would not change".to_owned(),
         0 | 1 => return Ok(draft),
-        count => format!("it needs {count} signatures, which only the command line can make"),
+        count => format!("this baseline requires {count} signatures; sign it with the command line"),
     };
     Err(Problem::new(ProblemKind::Conflict, refusal).into())
 }

@@ -1,4 +1,4 @@
-//! Requests about single resources.
+//! Routes for operations on individual resources.
 
 use crate::http::body::Body;
 use crate::http::caller::{Operator, Peer};
@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the owner may take to take it up.
+/// The time allowed for the owner node to accept a request.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Something to do with a resource, where it runs.
+/// An operation on a resource, sent to the node on which it runs.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ResourceRequest {
     id: ResourceId,
@@ -26,7 +26,7 @@ pub(super) struct ResourceRequest {
     by: String,
 }
 
-/// Initiates a failure of a resource, forgets its failures, or stops and starts it where it is.
+/// Injects a failure into a resource, clears its failure history, or restarts it on its current node.
 #[utoipa::path(post, path = "/v1/resources/{group}/{resource}/{verb}",
     params(("group" = String, Path), ("resource" = String, Path), ("verb" = ResourceVerb, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
@@ -38,43 +38,43 @@ pub async fn act(
     let group = super::groups::existing_group(&node, &group)?;
     let state = node.state();
     let spec = state.spec.group(&group);
-    let known = spec.and_then(|spec| spec.resources.iter().find(|one| one.name.as_str() == resource));
-    let resource: ResourceName = known.map(|one| one.name.clone()).ok_or_else(|| {
+    let known = spec.and_then(|spec| spec.resources.iter().find(|candidate| candidate.name.as_str() == resource));
+    let resource: ResourceName = known.map(|candidate| candidate.name.clone()).ok_or_else(|| {
         Problem::new(ProblemKind::NotFound, format!("group {group} has no resource `{resource}`"))
             .next("steadfast resource list")
     })?;
     if verb == ResourceVerb::Clear {
-        // Where nothing of the group runs, other failures of it may stand in the way of the next try.
+        // If the group is down, failures of its other resources may block the next start, so all are cleared.
         let is_down = state.groups.get(&group).is_some_and(|record| record.copies.is_empty());
-        let of = (!is_down).then(|| resource.clone());
-        let command = Command::ClearFailures { group: group.clone(), resource: of, node: None };
+        let scope = (!is_down).then(|| resource.clone());
+        let command = Command::ClearFailures { group: group.clone(), resource: scope, node: None };
         let written = node.write(actor, command).await?;
-        let text = format!("the failures of {group}/{resource} are forgotten");
+        let text = format!("the failure history of {group}/{resource} was cleared");
         return Ok(Json(Changed { revision: written.revision.0, text }));
     }
     let owners = owners(&node, &group);
     if owners.is_empty() {
-        let text = format!("{group}/{resource} does not run anywhere");
+        let text = format!("{group}/{resource} is not running on any node");
         return Err(Problem::new(ProblemKind::Conflict, text)
             .next(format!("steadfast explain {group}"))
             .into());
     }
     let id = ResourceId { group, resource };
     for owner in owners {
-        let wanted = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
+        let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
         if Some(owner) == node.id() {
-            take_up(&node, &wanted)?;
+            take_up(&node, &request)?;
         } else {
-            let answer = node.call_json::<()>(owner, paths::RESOURCE, &wanted, LIMIT).await;
-            answer.map_err(|error| {
-                let text = format!("{} did not do it: {error}", node.book.name(owner));
+            let response = node.call_json::<()>(owner, paths::RESOURCE, &request, LIMIT).await;
+            response.map_err(|error| {
+                let text = format!("the request to {} failed: {error}", node.book.name(owner));
                 Problem::new(ProblemKind::Unavailable, text).next("steadfast status")
             })?;
         }
     }
     let text = match verb {
-        ResourceVerb::Fail => format!("a failure of {id} was initiated"),
-        ResourceVerb::Restart => format!("{id} is stopped and started where it is"),
+        ResourceVerb::Fail => format!("a failure was injected into {id}"),
+        ResourceVerb::Restart => format!("{id} is restarting on its current node"),
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
@@ -82,27 +82,27 @@ pub async fn act(
 
 fn owners(node: &Node, group: &GroupName) -> Vec<NodeId> {
     let state = node.state();
-    let copies = state.groups.get(group).into_iter().flat_map(|record| &record.copies);
-    copies.filter(|(_, copy)| copy.stage == CopyStage::Held).map(|(id, _)| *id).collect()
+    let instances = state.groups.get(group).into_iter().flat_map(|record| &record.copies);
+    instances.filter(|(_, instance)| instance.stage == CopyStage::Held).map(|(id, _)| *id).collect()
 }
 
-/// Another node was asked, and the resource is here.
+/// Executes a request that another node has forwarded, because the resource runs on this node.
 pub(super) async fn on_this_node(
     State(node): State<Arc<Node>>,
     _: Peer,
-    Body(wanted): Body<ResourceRequest>,
+    Body(request): Body<ResourceRequest>,
 ) -> Answer<()> {
-    take_up(&node, &wanted)?;
+    take_up(&node, &request)?;
     Ok(Json(()))
 }
 
-fn take_up(node: &Arc<Node>, wanted: &ResourceRequest) -> Result<(), Problem> {
-    let ResourceRequest { id, verb, by } = wanted;
+fn take_up(node: &Arc<Node>, request: &ResourceRequest) -> Result<(), Problem> {
+    let ResourceRequest { id, verb, by } = request;
     let done = node_runtime::running::with(node, |runner| match verb {
         ResourceVerb::Fail => runner.fail_on_demand(
             node_runtime::running::now(),
             id,
-            format!("its failure was initiated by {by}"),
+            format!("failure injected by {by}"),
         ),
         ResourceVerb::Restart => runner.restart(id),
         ResourceVerb::Clear => Ok(()),
@@ -111,6 +111,6 @@ fn take_up(node: &Arc<Node>, wanted: &ResourceRequest) -> Result<(), Problem> {
     match done {
         Some(Ok(())) => Ok(()),
         Some(Err(why)) => Err(refused(why.to_string())),
-        None => Err(refused(format!("{id} is not on this node"))),
+        None => Err(refused(format!("{id} is not running on this node"))),
     }
 }

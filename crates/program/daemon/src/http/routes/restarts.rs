@@ -1,4 +1,4 @@
-//! Restarts of daemons for an upgrade: which nodes have a new program, and whether one can be spared now.
+//! Rolling daemon restarts for an upgrade: which nodes have a new program installed, and whether one can restart now.
 
 use crate::http::body::{Body, parse};
 use crate::http::caller::{Administrator, Peer, Viewer};
@@ -16,10 +16,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a node may take to answer, and the installed program to print its version.
+/// The timeout of a request to another node, and of running the installed program with `--version`.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Held from the checks until the node is told, so that two callers here cannot restart two nodes.
+/// Held from the checks until the restart has been requested, so that two callers on this node cannot restart two
+/// nodes at once.
 static RESTARTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 fn own_program(node: &Node) -> NodeProgram {
@@ -37,12 +38,13 @@ fn own_program(node: &Node) -> NodeProgram {
 
 async fn all_programs(node: &Node) -> Vec<NodeProgram> {
     let up = node.others().into_iter().filter(|other| node.is_up(other.id));
-    let answers =
+    let responses =
         futures::future::join_all(up.map(|other| node.call_json(other.id, paths::PROGRAM, &(), LIMIT))).await;
-    answers.into_iter().flatten().chain([own_program(node)]).collect()
+    responses.into_iter().flatten().chain([own_program(node)]).collect()
 }
 
-/// The program of each node, the answering one last. Nodes that are down or of the first release are left out.
+/// Lists the program status of each node, with the responding node last. Nodes that are down or run the first release
+/// are omitted.
 #[utoipa::path(get, path = "/v1/upgrade", responses((status = 200, body = Vec<NodeProgram>)))]
 pub async fn programs(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Vec<NodeProgram>> {
     Ok(Json(all_programs(&node).await))
@@ -52,7 +54,8 @@ pub(super) async fn program_of_this_node(State(node): State<Arc<Node>>, _: Peer)
     Ok(Json(own_program(&node)))
 }
 
-/// Has a node move its groups away, stop, and start the installed program. 503: the cluster is not at rest; ask again.
+/// Restarts a node's daemon: the node moves its groups away, shuts down, and starts the installed program. Status 503
+/// means that the cluster has not settled yet; retry the request.
 #[utoipa::path(post, path = "/v1/nodes/{name}/restart", params(("name" = String, Path)), request_body = RestartRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn restart(
@@ -77,7 +80,7 @@ pub async fn restart(
     }
     Ok(Json(Changed {
         revision: state.revision.0,
-        text: format!("{target} moves its groups away and restarts"),
+        text: format!("{target} is moving its groups away and will restart"),
     }))
 }
 
@@ -85,27 +88,27 @@ fn conflict(text: String) -> Problem {
     Problem::new(ProblemKind::Conflict, text).next("steadfast status")
 }
 
-/// All nodes are up and have caught up, and no group or rollout is under way.
+/// Checks that all nodes are up and have caught up, and that no group is pending and no rollout is in progress.
 pub(super) async fn require_rest(node: &Arc<Node>) -> Result<(), Problem> {
     let (state, programs) = (node.state(), all_programs(node).await);
     let not_yet = |text: String| Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"));
     for (id, member) in &state.nodes {
         let name = &member.name;
-        match programs.iter().find(|it| it.node == name.as_str()) {
+        match programs.iter().find(|program| program.node == name.as_str()) {
             _ if !node.is_up(*id) => {
-                return Err(conflict(format!("no node is restarted while {name} is down")));
+                return Err(conflict(format!("cannot restart a node while {name} is down")));
             }
             None if member.protocol.max < 2 => {
                 return Err(conflict(format!("{name} runs the first release"))
                     .next(format!("on {name}: systemctl restart steadfast")));
             }
-            Some(it) if it.ready && it.revision >= state.revision.0 => {}
+            Some(program) if program.ready && program.revision >= state.revision.0 => {}
             _ => return not_yet(format!("{name} has not caught up")),
         }
     }
     if state.rollout.as_ref().is_some_and(|rollout| !rollout.is_over()) {
         return Err(
-            conflict("no node is restarted during a rollout".to_owned()).next("steadfast rollout status")
+            conflict("cannot restart a node during a rollout".to_owned()).next("steadfast rollout status")
         );
     }
     let groups = node_runtime::status::groups::cluster_groups(node).await.groups;
@@ -115,37 +118,37 @@ pub(super) async fn require_rest(node: &Arc<Node>) -> Result<(), Problem> {
         .map_or(Ok(()), |group| not_yet(format!("group {} is pending", group.name)))
 }
 
-/// Another node is ready for each group of `target`, and for each of its primaries.
+/// Checks that another node is ready to take over each group and each primary of `target`.
 pub(super) async fn require_successors(node: &Node, target: &NodeName) -> Result<(), Problem> {
     let (inputs, name) = (super::plan::leader_inputs(node).await, target.clone());
-    let (mut kept, mut without_replica) = (Vec::new(), Vec::new());
+    let (mut immovable, mut without_replica) = (Vec::new(), Vec::new());
     for (group, known) in &inputs.view.groups {
-        let Some(copy) = known.copies.iter().find(|copy| copy.owned && copy.node == *target) else {
+        let Some(instance) = known.copies.iter().find(|instance| instance.owned && instance.node == *target) else {
             continue;
         };
-        let is_left_alone = known.maintenance
+        let is_unmanaged = known.maintenance
             || inputs.spec.maintenance
-            || inputs.spec.group(group).is_some_and(|it| it.policy.unmanaged);
-        kept.extend(is_left_alone.then(|| group.to_string()));
+            || inputs.spec.group(group).is_some_and(|spec| spec.policy.unmanaged);
+        immovable.extend(is_unmanaged.then(|| group.to_string()));
         let has_replica =
             known.copies.iter().any(|other| other.node != *target && other.promotion >= Some(0));
-        without_replica.extend((copy.primary && !has_replica).then(|| group.to_string()));
+        without_replica.extend((instance.primary && !has_replica).then(|| group.to_string()));
     }
     let next = "steadfast explain GROUP; to accept the interruption: steadfast cluster upgrade --interrupt";
     if !without_replica.is_empty() {
         let text = format!("no replica of {} can become primary yet", without_replica.join(", "));
         return Err(Problem::new(ProblemKind::Unavailable, text).next(next));
     }
-    kept.extend(
+    immovable.extend(
         crate::http::compute::brief(move || {
             irreplaceable(&only_ready_nodes(&inputs.spec), &inputs.view, &name)
         })
         .await?,
     );
-    match kept.is_empty() {
+    match immovable.is_empty() {
         true => Ok(()),
         false => {
-            Err(conflict(format!("{target} is not restarted: no other node can take {}", kept.join(", ")))
+            Err(conflict(format!("cannot restart {target}: no other node can take over {}", immovable.join(", ")))
                 .next(next))
         }
     }
@@ -156,12 +159,12 @@ async fn restart_here(node: &Arc<Node>) -> Result<(), Problem> {
     trial.args.push("--version".into());
     let runs = node_runtime::hooks::run_to_success(&trial, LIMIT).await;
     runs.map_err(|why| {
-        conflict(format!("{} is not restarted, because its new program does not run: {why}", node.name()))
+        conflict(format!("cannot restart {} because its new program failed to run: {why}", node.name()))
     })?;
     node.leaves.store(true, Ordering::Relaxed);
     let node = node.clone();
     tokio::spawn(async move {
-        // The answer leaves first.
+        // Allow time for the response to be sent.
         tokio::time::sleep(Duration::from_millis(200)).await;
         node.restart_wanted.notify_one();
     });

@@ -1,4 +1,4 @@
-//! Rollouts: begun, looked at, paused, resumed and aborted.
+//! Routes that start, show, pause, resume and abort rollouts.
 
 use crate::http::body::Body;
 use crate::http::caller::{Operator, Viewer, require_role};
@@ -16,7 +16,7 @@ use model::stored::{
 use node_runtime::Node;
 use std::sync::Arc;
 
-/// The rollout that is under way, or the last one.
+/// Returns the rollout in progress, or the most recent one.
 #[utoipa::path(get, path = "/v1/rollout",
     responses((status = 200, body = Option<RolloutShown>), (status = "default", body = Problem)))]
 pub async fn show(
@@ -38,7 +38,7 @@ pub(super) fn shown(state: &ClusterState, rollout: &RolloutRecord, at: Option<St
         RolloutState::Aborted { by, .. } => ("aborted", Some(format!("by {by}"))),
         RolloutState::Finished { .. } => ("finished", None),
         RolloutState::Failed { node, failure, .. } => {
-            let name = state.nodes.get(node).map_or_else(|| "a node".to_owned(), |it| it.name.to_string());
+            let name = state.nodes.get(node).map_or_else(|| "a node".to_owned(), |record| record.name.to_string());
             ("failed", Some(format!("{name}, {}: {}", failure.stage, failure.reason)))
         }
     };
@@ -71,7 +71,7 @@ fn differ(record: &NodeRecord) -> Option<u64> {
     record.readiness.generation.map(|_| record.readiness.count).filter(|count| *count > 0)
 }
 
-/// Begins a rollout, or says what it would do.
+/// Starts a rollout or, in a dry run, reports what it would do.
 #[utoipa::path(post, path = "/v1/rollout", request_body = RolloutRequest,
     responses((status = 200, body = RolloutStarted), (status = "default", body = Problem)))]
 pub async fn start(
@@ -88,7 +88,7 @@ pub async fn start(
             let (signed, baseline) = check_signed(&components, &actor, signed, install.cluster_signs).await?;
             if !matches!(baseline.origin, BaselineOrigin::Rollback { .. }) {
                 let text =
-                    "only a step back is brought out like this: what is captured is on the nodes already";
+                    "only a rollback can be rolled out this way; a captured baseline is already on the nodes";
                 return Err(Problem::new(ProblemKind::Conflict, text)
                     .next("steadfast baseline raise")
                     .into());
@@ -99,7 +99,7 @@ pub async fn start(
     begin(&components, actor, purpose, target, &request).await.map(Json).map_err(Into::into)
 }
 
-/// Pauses, resumes or aborts the rollout that is under way.
+/// Pauses, resumes or aborts the rollout in progress.
 #[utoipa::path(post, path = "/v1/rollout/{verb}", params(("verb" = String, Path)),
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn control(
@@ -108,11 +108,11 @@ pub async fn control(
     Path(verb): Path<String>,
 ) -> Answer<Changed> {
     let (control, text) = match verb.as_str() {
-        "pause" => (RolloutControl::Pause, "the node whose turn it is is finished with, and no other begun"),
-        "resume" => (RolloutControl::Resume, "the rollout goes on"),
-        "abort" => (RolloutControl::Abort, "the rollout ends; what it had not finished is taken back"),
+        "pause" => (RolloutControl::Pause, "the rollout will pause after the current node"),
+        "resume" => (RolloutControl::Resume, "the rollout was resumed"),
+        "abort" => (RolloutControl::Abort, "the rollout is aborting; unfinished changes will be reverted"),
         _ => {
-            let text = format!("`{}` is nothing that can be done to a rollout", verb.escape_debug());
+            let text = format!("unknown rollout operation `{}`", verb.escape_debug());
             return Err(Problem::new(ProblemKind::NotFound, text).next("steadfast rollout --help").into());
         }
     };

@@ -1,4 +1,4 @@
-//! The sessions of browsers. They are stored nowhere, so the list is made of the events of sign-ins.
+//! Routes for console sessions. Sessions are not stored, so the list is derived from the sign-in events.
 
 use crate::http::caller::Administrator;
 use crate::http::problem::Answer;
@@ -10,24 +10,24 @@ use model::stored::{Command, EventRecord};
 use node_runtime::Node;
 use std::sync::Arc;
 
-/// The sign-ins of the last 12 hours whose sessions the cluster has not ended, oldest first.
+/// Lists the console sessions of the last 12 hours that the cluster has not terminated, oldest first.
 #[utoipa::path(get, path = "/v1/sessions",
     responses((status = 200, body = Vec<SessionShown>), (status = "default", body = Problem)))]
 pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> Answer<Vec<SessionShown>> {
     let query =
         |id| EventQuery { id: Some(id), since: Some(format!("{LIFE_MS}ms")), ..EventQuery::default() };
     let ended =
-        super::events::own_events(&node, query(events::SessionsEnded::ENTRY.id))?.pop().map(|it| it.time);
+        super::events::own_events(&node, query(events::SessionsEnded::ENTRY.id))?.pop().map(|event| event.time);
     let sign_ins = super::events::of_all_nodes(&node, query(events::SignedIn::ENTRY.id)).await?.events;
     let state = node.state();
-    let shown = |event: &EventRecord| {
+    let to_session = |event: &EventRecord| {
         let field = |name| Some(event.fields.get(name)?.as_str()?.to_owned());
         let user = field("by").filter(|_| Some(event.time) > ended)?;
         if let Some(name) = user.strip_prefix("credential ") {
             state
                 .credentials
                 .iter()
-                .find(|(known, it)| known.as_str() == name && it.created <= event.time)?;
+                .find(|(known, credential)| known.as_str() == name && credential.created <= event.time)?;
         }
         Some(SessionShown {
             user,
@@ -36,10 +36,10 @@ pub async fn list_sessions(State(node): State<Arc<Node>>, _: Administrator) -> A
             began: event.time.to_string(),
         })
     };
-    Ok(Json(sign_ins.iter().filter_map(shown).collect()))
+    Ok(Json(sign_ins.iter().filter_map(to_session).collect()))
 }
 
-/// Signs all browsers out, on all nodes.
+/// Terminates all console sessions on all nodes.
 #[utoipa::path(delete, path = "/v1/sessions",
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn end_sessions(
@@ -47,5 +47,5 @@ pub async fn end_sessions(
     Administrator(actor): Administrator,
 ) -> Answer<Changed> {
     let written = node.write(actor, Command::EndSessions {}).await?;
-    Ok(Json(Changed { revision: written.revision.0, text: "all sessions have ended".to_owned() }))
+    Ok(Json(Changed { revision: written.revision.0, text: "all sessions were terminated".to_owned() }))
 }

@@ -1,4 +1,4 @@
-//! Status, and the description of the API.
+//! Routes for the cluster status, the metrics and the OpenAPI document.
 
 use crate::http::caller::Viewer;
 use crate::http::problem::Answer;
@@ -11,7 +11,7 @@ use component_manager::components::groups_without_spare;
 use node_runtime::Node;
 use std::sync::Arc;
 
-/// The cluster as this node knows it. Answers without quorum, without a cluster, and at once.
+/// Returns this node's view of the cluster. Responds immediately, even without quorum or cluster membership.
 #[utoipa::path(get, path = "/v1/status", responses((status = 200, body = Status)))]
 pub async fn status(
     State(node): State<Arc<Node>>,
@@ -28,7 +28,7 @@ pub(crate) fn with_baseline(mut status: Status, components: &component_manager::
     status
 }
 
-/// Metrics in the text format of Prometheus.
+/// Returns metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", responses((status = 200, content_type = "text/plain")))]
 pub async fn metrics(
     State(node): State<Arc<Node>>,
@@ -44,26 +44,26 @@ pub async fn metrics(
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 
-/// Exceptions of the baseline that have expired, and groups for which no other node is ready.
+/// Returns alarms for expired baseline exceptions, and for groups for which no other node is ready.
 fn baseline_alarms(components: &component_manager::Node) -> Vec<Alarm> {
     let node = components.name().to_string();
     let expired = components.expired_exceptions().into_iter().map(|what| Alarm {
         event: events::LoweringExpired::ENTRY.id,
         node: node.clone(),
-        text: format!("let through for a while that is over: {what}"),
+        text: format!("a temporary baseline exception has expired: {what}"),
     });
-    let without_spare = groups_without_spare(&components.state()).into_iter().map(|it| Alarm {
+    let without_spare = groups_without_spare(&components.state()).into_iter().map(|gap| Alarm {
         event: events::NobodyElseReady::ENTRY.id,
         node: node.clone(),
         text: format!(
-            "no other node is ready for group {}, which {} has: not {}; if it is lost there, {}",
-            it.group, it.owners, it.others, it.outcome
+            "no other node is ready for group {} (owner: {}; not ready: {}); if the owner fails, {}",
+            gap.group, gap.owners, gap.others, gap.outcome
         ),
     });
     expired.chain(without_spare).collect()
 }
 
-/// This document.
+/// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200)))]
 pub async fn openapi(_: Viewer) -> impl IntoResponse {
     ([(CONTENT_TYPE, "application/json")], api::OPENAPI)

@@ -1,4 +1,4 @@
-//! The third vote in a place that runs no code.
+//! Routes for a storage tiebreaker: a file share witness, disk witness or cloud witness.
 
 use crate::http::body::Body;
 use crate::http::caller::{Administrator, Peer, Viewer};
@@ -11,14 +11,14 @@ use node_runtime::Node;
 use node_runtime::third_vote::settings::{self, Tried};
 use std::sync::Arc;
 
-/// The place with the third vote, asked now; `null`: no place has it.
+/// Queries the file share, disk or cloud witness and returns its status. Returns `null` if none is configured.
 #[utoipa::path(get, path = "/v1/quorum/third-vote",
     responses((status = 200, body = Option<ThirdVoteShown>), (status = "default", body = Problem)))]
 pub async fn show(State(node): State<Arc<Node>>, _: Viewer) -> Answer<Option<ThirdVoteShown>> {
     Ok(Json(settings::show(&node).await))
 }
 
-/// Tries a place out on every node, and gives it the third vote.
+/// Tests a file share, disk or cloud witness from every node, and configures it as the tiebreaker.
 #[utoipa::path(post, path = "/v1/quorum/third-vote", request_body = ThirdVoteRequest,
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn set(
@@ -30,7 +30,7 @@ pub async fn set(
     Ok(Json(Changed { revision: revision.0, text }))
 }
 
-/// Takes the vote of the place away.
+/// Removes the file share, disk or cloud witness.
 #[utoipa::path(delete, path = "/v1/quorum/third-vote",
     responses((status = 200, body = Changed), (status = "default", body = Problem)))]
 pub async fn clear(State(node): State<Arc<Node>>, Administrator(actor): Administrator) -> Answer<Changed> {
@@ -38,11 +38,11 @@ pub async fn clear(State(node): State<Arc<Node>>, Administrator(actor): Administ
     Ok(Json(Changed { revision: revision.0, text }))
 }
 
-/// Another node wants to know how a place answers here.
+/// Tests a tiebreaker location from this node, at the request of another node.
 pub(super) async fn try_place(
     State(node): State<Arc<Node>>,
     _: Peer,
-    Body(place): Body<VotePlace>,
+    Body(location): Body<VotePlace>,
 ) -> Answer<Tried> {
-    Ok(Json(settings::try_here(&node, &place).await?))
+    Ok(Json(settings::try_here(&node, &location).await?))
 }

@@ -1,4 +1,4 @@
-//! Resource types: what every node can run.
+//! Routes for resource types and their availability on each node.
 
 use crate::http::body::Query;
 use crate::http::caller::Viewer;
@@ -16,61 +16,61 @@ use resource_api::message::TypeStanding;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The types of all nodes that answer.
+/// Lists the resource types of all nodes that respond.
 #[utoipa::path(get, path = "/v1/types", params(("described" = Option<bool>, Query)),
     responses((status = 200, body = Types), (status = "default", body = Problem)))]
 pub async fn list(State(node): State<Arc<Node>>, _: Viewer, Query(query): Query<TypeQuery>) -> Answer<Types> {
     let mut found = everywhere(&node).await;
     if query.described == Some(true) {
-        let described = std::mem::take(&mut found.types).into_iter().map(|shown| describe(&node, shown));
+        let described = std::mem::take(&mut found.types).into_iter().map(|entry| describe(&node, entry));
         found.types = futures::stream::iter(described).buffered(AT_ONCE).collect().await;
     }
     Ok(Json(found))
 }
 
-/// One type.
+/// Returns one resource type with its description.
 #[utoipa::path(get, path = "/v1/types/{name}", params(("name" = String, Path)),
     responses((status = 200, body = TypeShown), (status = "default", body = Problem)))]
 pub async fn show(State(node): State<Arc<Node>>, _: Viewer, Path(name): Path<String>) -> Answer<TypeShown> {
     let found = everywhere(&node).await;
-    let Some(shown) = found.types.into_iter().find(|shown| shown.name == name) else {
+    let Some(entry) = found.types.into_iter().find(|entry| entry.name == name) else {
         let silent: Vec<_> = found.silent.iter().map(|silent| silent.node.as_str()).collect();
         let text = match silent[..] {
             [] => format!("no node has a resource type `{name}`"),
             _ => {
-                format!("no node that answers has a resource type `{name}`; silent: {}", silent.join(", "))
+                format!("no responding node has a resource type `{name}` (no response from {})", silent.join(", "))
             }
         };
         return Err(Problem::new(ProblemKind::NotFound, text).next("steadfast type list").into());
     };
-    Ok(Json(describe(&node, shown).await))
+    Ok(Json(describe(&node, entry).await))
 }
 
-/// The types of all nodes, without what they say of themselves.
+/// Collects the resource types of all nodes, without their descriptions.
 async fn everywhere(node: &Arc<Node>) -> Types {
     let others = node.others();
-    let asked = others.iter().map(|other| async {
-        let answer = node.call_json(other.id, paths::TYPES, &(), LIST_MAX).await;
-        (other.name.to_string(), answer.map_err(|error| error.to_string()))
+    let requests = others.iter().map(|other| async {
+        let response = node.call_json(other.id, paths::TYPES, &(), LIST_MAX).await;
+        (other.name.to_string(), response.map_err(|error| error.to_string()))
     });
-    let (own, mut answers) = tokio::join!(node.monitors.types(), futures::future::join_all(asked));
-    answers.push((node.name().to_string(), own));
-    merge(answers, &reported(&node.state()))
+    let (own, mut responses) = tokio::join!(node.monitors.types(), futures::future::join_all(requests));
+    responses.push((node.name().to_string(), own));
+    merge(responses, &reported(&node.state()))
 }
 
-/// How types stood on each node when it last said so to the database.
+/// The status of each type on each node, as last recorded in the cluster database.
 type Reported = BTreeMap<String, BTreeMap<TypeName, Option<TypeProblem>>>;
 
 fn reported(state: &ClusterState) -> Reported {
     state.nodes.values().map(|record| (record.name.to_string(), record.types.clone())).collect()
 }
 
-/// One view out of what each node answered, and of what the silent ones said before.
-fn merge(answers: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: &Reported) -> Types {
+/// Merges the responses of all nodes. For a node that did not respond, its last recorded status is used.
+fn merge(responses: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: &Reported) -> Types {
     let mut types: BTreeMap<TypeName, BTreeMap<String, TypeOnNode>> = BTreeMap::new();
     let (mut silent, mut names) = (Vec::new(), Vec::new());
-    for (node, answer) in answers {
-        match answer {
+    for (node, response) in responses {
+        match response {
             Err(reason) => silent.push(Silent { node, reason }),
             Ok(standings) => {
                 for TypeStanding { name, problem } in standings {
@@ -88,7 +88,7 @@ fn merge(answers: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: &R
         for name in &names {
             let missing = || TypeOnNode {
                 loadable: Some(false),
-                reason: Some("there is no such type on this node".to_owned()),
+                reason: Some("the type is not installed on this node".to_owned()),
             };
             nodes.entry(name.clone()).or_insert_with(missing);
         }
@@ -98,11 +98,11 @@ fn merge(answers: Vec<(String, Result<Vec<TypeStanding>, String>)>, reported: &R
                 None => TypeOnNode { loadable: None, reason: Some(reason.clone()) },
                 Some(None) => TypeOnNode {
                     loadable: Some(true),
-                    reason: Some(format!("as it last said; now it is silent: {reason}")),
+                    reason: Some(format!("last reported status; the node is not responding: {reason}")),
                 },
                 Some(Some(problem)) => TypeOnNode {
                     loadable: Some(false),
-                    reason: Some(format!("{} (as it last said; now it is silent)", problem.reason)),
+                    reason: Some(format!("{} (last reported status; the node is not responding)", problem.reason)),
                 },
             };
             nodes.insert(node.clone(), standing);
@@ -125,12 +125,12 @@ fn bare(name: &TypeName, nodes: BTreeMap<String, TypeOnNode>) -> TypeShown {
     }
 }
 
-/// With what it says of itself, if any node that has it tells.
-async fn describe(node: &Arc<Node>, shown: TypeShown) -> TypeShown {
-    let Ok(name) = TypeName::new(shown.name.as_str()) else { return shown };
-    match types::description(node, &name, |on| shown.nodes.get(on).is_some_and(has)).await {
-        Some(said) => types::with_description(shown, said),
-        None => shown,
+/// Adds the type's description, if a node that has the type provides it.
+async fn describe(node: &Arc<Node>, entry: TypeShown) -> TypeShown {
+    let Ok(name) = TypeName::new(entry.name.as_str()) else { return entry };
+    match types::description(node, &name, |on| entry.nodes.get(on).is_some_and(has)).await {
+        Some(description) => types::with_description(entry, description),
+        None => entry,
     }
 }
 
@@ -148,15 +148,15 @@ mod tests {
             name: name.parse().unwrap(),
             problem: problem.map(str::to_owned),
         };
-        let answers = vec![
+        let responses = vec![
             ("n1".to_owned(), Ok(vec![standing("dummy", None), standing("disk", Some("no libx"))])),
             ("n2".to_owned(), Ok(vec![standing("dummy", None)])),
             ("n3".to_owned(), Err("no answer".to_owned())),
         ];
         let problem = TypeProblem { reason: "no liby".to_owned(), event: Some(1058) };
-        let said =
+        let last_reported =
             BTreeMap::from([("disk".parse().unwrap(), Some(problem)), ("tape".parse().unwrap(), None)]);
-        let merged = merge(answers, &BTreeMap::from([("n3".to_owned(), said)]));
+        let merged = merge(responses, &BTreeMap::from([("n3".to_owned(), last_reported)]));
         let shown = |name: &str, node: &str| {
             let found = merged.types.iter().find(|shown| shown.name == name).unwrap();
             let on = &found.nodes[node];
@@ -164,9 +164,9 @@ mod tests {
         };
         assert_eq!(shown("dummy", "n1"), (Some(true), String::new()));
         assert_eq!(shown("disk", "n1"), (Some(false), "no libx".to_owned()));
-        assert_eq!(shown("disk", "n2"), (Some(false), "there is no such type on this node".to_owned()));
+        assert_eq!(shown("disk", "n2"), (Some(false), "the type is not installed on this node".to_owned()));
         assert_eq!(shown("dummy", "n3"), (None, "no answer".to_owned()));
-        let before = "no liby (as it last said; now it is silent)".to_owned();
+        let before = "no liby (last reported status; the node is not responding)".to_owned();
         assert_eq!(shown("disk", "n3"), (Some(false), before));
         assert_eq!(shown("tape", "n3").0, Some(true));
         assert_eq!(shown("tape", "n1").0, Some(false));

@@ -1,4 +1,4 @@
-//! Takes a snapshot: everything that the pages show of one moment.
+//! Collects a snapshot: all data that the console pages show for one point in time.
 
 use super::{Watcher, unless_leader_is_silent};
 use crate::http::compute;
@@ -22,10 +22,10 @@ pub(super) async fn take(watcher: &Watcher) -> Result<Snapshot, Problem> {
     compute::brief(move || {
         let all = tails.values().flat_map(|tail| tail.iter().map(|event| EventRecord::clone(event)));
         let events = Events { events: merge(all.collect(), &mut BTreeSet::new()), silent: Vec::new() };
-        let cut = tails.values().filter(|tail| tail.len() >= TAIL as usize);
+        let truncated = tails.values().filter(|tail| tail.len() >= TAIL as usize);
         let answers = Answers {
             events: Some(events),
-            events_begin: cut.filter_map(|tail| Some(tail.first()?.time)).max(),
+            events_begin: truncated.filter_map(|tail| Some(tail.first()?.time)).max(),
             components: Some(reported_components(&state)),
             inputs: Some(inputs.clone()),
         };
@@ -41,12 +41,12 @@ pub(super) async fn take(watcher: &Watcher) -> Result<Snapshot, Problem> {
     .await
 }
 
-/// The differences from the baseline that the nodes have written into the database. No node is asked.
+/// Returns the baseline differences that the nodes have recorded in the cluster database, without querying any node.
 fn reported_components(state: &ClusterState) -> Components {
-    let finding = |it: &FindingRecord| FindingShown {
-        what: it.what.clone(),
-        class: it.class.clone(),
-        text: it.text.clone(),
+    let finding = |record: &FindingRecord| FindingShown {
+        what: record.what.clone(),
+        class: record.class.clone(),
+        text: record.text.clone(),
     };
     let of_node = |record: &NodeRecord| NodeComponents {
         node: record.name.to_string(),

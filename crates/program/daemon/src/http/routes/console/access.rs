@@ -1,4 +1,4 @@
-//! The page Access, and its forms.
+//! The Access page and its forms.
 
 use super::{Page, Visitor, html};
 use crate::http::body::Body;
@@ -25,7 +25,7 @@ pub(super) async fn list(visitor: Visitor) -> Page {
 pub(super) struct NewCredential {
     name: String,
     role: String,
-    /// 0: until it is revoked.
+    /// The validity period in days. 0 means valid until revoked.
     days: u16,
 }
 
@@ -33,17 +33,17 @@ pub(super) async fn create_credential(visitor: Visitor, Form(form): Form<NewCred
     let ttl_s = (form.days > 0).then(|| u64::from(form.days) * 86_400);
     let request =
         CredentialRequest { name: form.name, role: Some(form.role), form: CredentialForm::Token, ttl_s };
-    let Json(made) =
+    let Json(created) =
         credentials::create(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
-    let usage = "It signs in to this console. Programs also need the cluster's authority:";
-    let (title, token) = (format!("The API token of {}", made.name), made.token.unwrap_or_default());
-    Ok(html(StatusCode::OK, secret_page(&visitor.frame(), &title, &token, (usage, &made.ca_certificate))))
+    let usage = "Use this token to sign in to the console. API clients also need the cluster CA certificate:";
+    let (title, token) = (format!("API token for {}", created.name), created.token.unwrap_or_default());
+    Ok(html(StatusCode::OK, secret_page(&visitor.frame(), &title, &token, (usage, &created.ca_certificate))))
 }
 
 pub(super) async fn create_token(visitor: Visitor, Form(request): Form<TokenRequest>) -> Page {
-    let Json(made) =
+    let Json(created) =
         admin::create_token(visitor.state(), visitor.as_administrator(PAGE)?, Body(request)).await?;
-    let usage = format!("Run this on the new machine before {}, and paste the token:", made.expires);
-    let command = format!("steadfast join {} --token -", made.address);
-    Ok(html(StatusCode::OK, secret_page(&visitor.frame(), "The join token", &made.token, (&usage, &command))))
+    let usage = format!("Run this on the new machine before {}, and paste the token:", created.expires);
+    let command = format!("steadfast join {} --token -", created.address);
+    Ok(html(StatusCode::OK, secret_page(&visitor.frame(), "Join token", &created.token, (&usage, &command))))
 }

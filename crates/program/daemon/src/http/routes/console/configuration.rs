@@ -1,6 +1,6 @@
-//! The page Configuration: a form edits the declarative text, a review shows the result, and `apply` stores it.
+//! The Configuration page: a form edits the cluster configuration, a review shows the result, and `apply` stores it.
 //!
-//! No draft is kept on the node: the review's form carries the new text and the revision that it was made from.
+//! The node stores no draft. The review form carries the new text and the revision that it is based on.
 
 use super::pages::GroupFilter;
 use super::{Page, Visitor, html, not_found, redirect, status_of};
@@ -42,7 +42,7 @@ pub(super) async fn list(visitor: Visitor, Query(filter): Query<GroupFilter>) ->
 }
 
 fn resource<'s>(spec: &'s ClusterSpec, group: &str, name: &str) -> Option<&'s ResourceSpec> {
-    spec.group(&group.parse().ok()?)?.resources.iter().find(|one| one.name.as_str() == name)
+    spec.group(&group.parse().ok()?)?.resources.iter().find(|resource| resource.name.as_str() == name)
 }
 
 fn exists(state: &ClusterState, section: Section<'_>) -> bool {
@@ -54,7 +54,7 @@ fn exists(state: &ClusterState, section: Section<'_>) -> bool {
     }
 }
 
-/// The empty fields of a form. Completes `target` with the type of a resource that exists.
+/// Returns the empty fields of a form. For an existing resource, also sets the resource type in `target`.
 async fn empty_fields(
     visitor: &Visitor,
     state: &ClusterState,
@@ -72,10 +72,10 @@ async fn empty_fields(
     }
     let mut described = None;
     if !target.kind.is_empty() && declaration::resource_type(&target.kind).is_none() {
-        // The review names a type that no node has.
+        // Errors are ignored here, because the review reports a type that no node has.
         described = types::show(visitor.state(), visitor.as_viewer(), Path(target.kind.clone())).await.ok();
     }
-    Ok(fields(target, &described.and_then(|shown| shown.0.parameters).unwrap_or_default()))
+    Ok(fields(target, &described.and_then(|response| response.0.parameters).unwrap_or_default()))
 }
 
 pub(super) async fn section_form(visitor: Visitor, Query(mut target): Query<Target>) -> Page {
@@ -104,7 +104,7 @@ pub(super) async fn review_section(
 ) -> Page {
     let state = visitor.node.state();
     let mut fields = empty_fields(&visitor, &state, &mut target).await?;
-    // A key that the form did not have stays as it is.
+    // A key that is missing from the submitted form is left unchanged.
     fields.retain_mut(|field| sent.get(&field.key).map(|value| field.value.clone_from(value)).is_some());
     let revision = sent
         .get(".revision")
@@ -133,7 +133,7 @@ fn edited_text(
     let name = typed_name.map_or(target.name.as_str(), |field| field.value.trim());
     let section = target.section_named(name);
     if target.is_new() && exists(state, section) {
-        return Err(bad_request(format!("`{name}` exists already; choose another name")));
+        return Err(bad_request(format!("`{name}` already exists; choose another name")));
     }
     let mut document = Document::parse(&current_text(state)).map_err(bad_request)?;
     if target.is_new() {
@@ -169,7 +169,7 @@ pub(super) async fn review_text(visitor: Visitor, Form(sent): Form<TextForm>) ->
         .or_else(|Failed(problem)| Ok(refused_text(&visitor, &text, &problem)))
 }
 
-/// The editor with a text that was refused, so that nobody's work is lost. Its next review compares with the present file.
+/// Shows the editor with a rejected text, so that no edits are lost. The next review uses the current revision.
 fn refused_text(visitor: &Visitor, text: &str, problem: &Problem) -> axum::response::Response {
     html(
         status_of(problem),
@@ -190,7 +190,7 @@ async fn review_page(visitor: &Visitor, text: String, revision: u64) -> Page {
     Ok(html(StatusCode::OK, compute::brief(page).await?))
 }
 
-/// The plan for a valid new file, and the end of the groups that it no longer has.
+/// Returns the planned effects of a valid new configuration, including the stop of the groups that it removes.
 fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &str) -> Vec<GroupEffect> {
     let Ok(parsed) = declaration::parse(text) else { return Vec::new() };
     let after = node_data::spec_without_live_migration(&parsed.spec);
@@ -207,7 +207,7 @@ fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &st
             group: group.name.to_string(),
             outcome: api::word(planner::Outcome::Stops),
             nodes: Vec::new(),
-            reason: "the file no longer has it".to_owned(),
+            reason: "the group was removed from the configuration".to_owned(),
             interruption_limit_ms: None,
         });
     removed.chain(group_effects(&after, &view, |name| before.group(name) != after.group(name))).collect()
@@ -216,7 +216,7 @@ fn file_effects(PlanInputs { spec: before, mut view, .. }: PlanInputs, text: &st
 pub(super) async fn apply(visitor: Visitor, Form(sent): Form<TextForm>) -> Page {
     let user = visitor.as_administrator(PAGE)?;
     let text = URL_SAFE_NO_PAD.decode(&sent.text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let text = text.ok_or_else(|| bad_request("the form has no file; begin again at Configuration"))?;
+    let text = text.ok_or_else(|| bad_request("the form contains no valid text; reopen the Configuration page"))?;
     let request = ApplyRequest { text: text.clone(), dry_run: false, if_revision: Some(sent.revision) };
     match applying::apply(visitor.state(), user, Body(request)).await {
         Ok(answer) => visitor.node.catch_up(Revision(answer.revision)).await,

@@ -1,4 +1,4 @@
-//! The pages that only read.
+//! The read-only pages.
 
 use super::{Page, Visitor, html, not_found};
 use crate::http::body::{Query, parse};
@@ -12,10 +12,10 @@ use axum::response::IntoResponse;
 use model::Timestamp;
 use serde::Deserialize;
 
-/// Events on their page.
+/// The maximum number of events on the Events page.
 const EVENTS_MAX: usize = 200;
 
-/// A plan belongs to an event if it was made no more than so long before or after it.
+/// A plan is associated with an event if it was computed within this time before or after the event.
 const PLAN_DISTANCE_MS: u64 = 60_000;
 
 #[derive(Deserialize)]
@@ -68,14 +68,14 @@ pub(super) async fn article(visitor: Visitor, Path(id): Path<String>) -> Page {
 }
 
 pub(super) async fn events(visitor: Visitor, Query(mut query): Query<EventQuery>) -> Page {
-    // A form sends its empty fields too.
+    // Browsers also submit empty form fields.
     for field in [&mut query.group, &mut query.node] {
         field.take_if(|text| text.is_empty());
     }
     let filter = routes::events::EventFilter::new(query.clone())?;
     let page = visitor.render(move |frame, snapshot| {
         let mut events: Vec<_> =
-            snapshot.events.iter().rev().filter(|it| filter.wants(it)).take(EVENTS_MAX).cloned().collect();
+            snapshot.events.iter().rev().filter(|event| filter.wants(event)).take(EVENTS_MAX).cloned().collect();
         events.reverse();
         let down = snapshot.status.nodes.iter().filter(|node| node.state == NodeState::Down);
         let silent = down.map(|node| Silent { node: node.name.clone(), reason: String::new() }).collect();
@@ -84,7 +84,7 @@ pub(super) async fn events(visitor: Visitor, Query(mut query): Query<EventQuery>
     page.await
 }
 
-/// The group and the time of the event whose number was followed.
+/// The group and time of the event whose link was followed.
 #[derive(Deserialize)]
 pub(super) struct Occasion {
     group: Option<String>,
@@ -94,24 +94,24 @@ pub(super) struct Occasion {
 pub(super) async fn event(
     visitor: Visitor,
     Path(id): Path<String>,
-    Query(occasion): Query<Occasion>,
+    Query(context): Query<Occasion>,
 ) -> Page {
     let entry = id.parse().ok().and_then(::events::entry).ok_or_else(|| not_found(&format!("event {id}")))?;
-    let plan = nearest_plan(&visitor, occasion).await;
+    let plan = nearest_plan(&visitor, context).await;
     visitor
         .render(move |frame, snapshot| Ok(console::events::explained(frame, snapshot, entry, plan.as_ref())))
         .await
 }
 
-/// The recorded plan about the group that is nearest in time, with its steps.
-async fn nearest_plan(visitor: &Visitor, occasion: Occasion) -> Option<(PlanMade, Vec<String>)> {
-    let (group, time) = (occasion.group?, occasion.time?.parse::<Timestamp>().ok()?);
+/// Returns the recorded plan for the group that is closest in time to the event, with its steps.
+async fn nearest_plan(visitor: &Visitor, context: Occasion) -> Option<(PlanMade, Vec<String>)> {
+    let (group, time) = (context.group?, context.time?.parse::<Timestamp>().ok()?);
     let query = Query(PlansQuery { limit: Some(1_000) });
-    let Json(made) = plan::list(visitor.state(), visitor.as_viewer(), query).await.ok()?;
+    let Json(history) = plan::list(visitor.state(), visitor.as_viewer(), query).await.ok()?;
     let distance_ms = |plan: &PlanMade| {
         plan.time.parse::<Timestamp>().map_or(u64::MAX, |at| at.unix_ms().abs_diff(time.unix_ms()))
     };
-    let near = made
+    let near = history
         .plans
         .into_iter()
         .filter(|plan| plan.groups.contains(&group) && distance_ms(plan) < PLAN_DISTANCE_MS);
@@ -121,13 +121,13 @@ async fn nearest_plan(visitor: &Visitor, occasion: Occasion) -> Option<(PlanMade
 }
 
 pub(super) async fn what_if(visitor: Visitor, Query(query): Query<api::PlanQuery>) -> Page {
-    let supposed = query.suppose.unwrap_or_default();
-    let supposed: Vec<String> =
-        supposed.split(',').filter(|text| !text.is_empty()).map(str::to_owned).collect();
+    let hypotheses = query.suppose.unwrap_or_default();
+    let hypotheses: Vec<String> =
+        hypotheses.split(',').filter(|text| !text.is_empty()).map(str::to_owned).collect();
     let (snapshot, frame) = (visitor.watcher.snapshot().await?, visitor.frame());
     Ok(html(
         StatusCode::OK,
-        compute::lengthy(move || console::what_if::page(&frame, &snapshot, &supposed)).await?,
+        compute::lengthy(move || console::what_if::page(&frame, &snapshot, &hypotheses)).await?,
     ))
 }
 

@@ -15,11 +15,11 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Failed attempts of one address within [`WINDOW`], after which it is refused.
+/// The number of failed attempts within [`LOCKOUT_WINDOW`] after which an address is locked out.
 const FAILURES_MAX: usize = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Failed attempts of all addresses that are remembered.
+/// The maximum number of failed attempts that are tracked, across all addresses.
 const REMEMBERED_MAX: usize = 4_096;
 
 /// The latest failed attempts with their addresses, oldest first.
@@ -45,7 +45,7 @@ pub(super) struct SignInForm {
     secret: String,
 }
 
-/// Signs in by the code of a link, by the hand-off of another node, or by an API token.
+/// Signs in with the code from a link, a hand-off code from another node, or an API token.
 pub(super) async fn sign_in(
     State(node): State<Arc<Node>>,
     Extension(connection): Extension<Connection>,
@@ -73,9 +73,9 @@ pub(super) async fn sign_in(
     else {
         failed.add(from, Instant::now());
         if let Connection::Tls { from, .. } = connection {
-            unauthenticated(&node, from, "the code or token of a sign-in is not known");
+            unauthenticated(&node, from, "sign-in with an unknown code or token");
         }
-        return refused(StatusCode::UNAUTHORIZED, "This code or token is wrong, used up or expired.");
+        return refused(StatusCode::UNAUTHORIZED, "This code or token is invalid, already used or expired.");
     };
     node.log.raise(events::SignedIn { by: session.actor.to_string(), from });
     ([(SET_COOKIE, cookie)], redirect("/console/")).into_response()

@@ -1,5 +1,5 @@
-//! Changes by the console: each is previewed, refused if the cluster has changed since, and then made by the same routes
-//! as for every other client.
+//! Changes made from the console. Each is previewed, rejected if the cluster has changed since the preview, and then
+//! executed by the same handlers that serve all other clients.
 
 use super::{Page, Visitor, html, redirect, status_of};
 use crate::http::body::{Body, Query, parse};
@@ -42,7 +42,7 @@ async fn preview_page(visitor: &Visitor, intent: &Intent, problem: Option<&Probl
     ))
 }
 
-/// Makes a change and leads to the page that shows it; or shows the preview anew, with the reason why not.
+/// Executes a change and redirects to the page that shows the result. On failure, shows a new preview with the error.
 pub(super) async fn confirm(
     visitor: Visitor,
     Query(intent): Query<Intent>,
@@ -53,11 +53,11 @@ pub(super) async fn confirm(
     let intent = Intent { reason: form.reason.trim().to_owned(), ..intent };
     let conflict = |text: &str| Problem::new(ProblemKind::Conflict, text);
     let problem = if revision < visitor.node.state().requested {
-        conflict("Somebody has changed the cluster since, so nothing was done. This is the new preview.")
+        conflict("The cluster changed after the preview, so nothing was done. Review the updated preview.")
     } else if verb.is_final() && form.typed.trim() != intent.subject {
-        conflict(&format!("Type {} to go on.", intent.subject))
+        conflict(&format!("Type {} to continue.", intent.subject))
     } else if verb.needs_reason() && intent.reason.is_empty() {
-        conflict("Give a reason to go on.")
+        conflict("Enter a reason to continue.")
     } else {
         match expected_revision::scope(revision, make_change(&visitor, &intent)).await {
             Ok(changed) => {
@@ -82,7 +82,7 @@ fn page_after(verb: Verb) -> &'static str {
     }
 }
 
-/// The caller has checked the role that the verb needs.
+/// Executes a change. The caller must have checked the role that the verb requires.
 async fn make_change(visitor: &Visitor, intent: &Intent) -> Answer<Changed> {
     let (state, actor, subject) = (visitor.state(), &visitor.session.actor, Path(intent.subject.clone()));
     let (operator, administrator) = (Operator(actor.clone()), Administrator(actor.clone()));

@@ -1,4 +1,4 @@
-//! The effects of a change on groups: the planner is given the cluster as the change would leave it.
+//! Computes the effects of a change on groups, by running the planner on the state that the change would produce.
 
 use crate::http::body::parse;
 use crate::http::routes::groups::destination;
@@ -12,7 +12,7 @@ use planner::hypothesis::Hypothesis;
 use planner::{Action, GroupReport, Outcome, Plan, Standing, State, Step, Takeover, View};
 use std::collections::BTreeMap;
 
-/// Completes a preview. `drained` are the nodes of a rollout, each of which is out of use in turn.
+/// Adds the group effects to a preview. `drained` lists the nodes that a rollout would drain, one at a time.
 pub(super) fn with_group_effects(
     mut preview: Preview,
     state: &ClusterState,
@@ -31,9 +31,9 @@ pub(super) fn with_group_effects(
     suppose_for_node(&spec, &mut view, intent.verb, &intent.subject);
     preview.groups = group_effects(&spec, &view, |name| name.as_str() == group);
     for node in drained {
-        let mut then = view.clone();
-        suppose_for_node(&spec, &mut then, Verb::Drain, node);
-        preview.groups.extend(group_effects(&spec, &then, |_| false));
+        let mut drained_view = view.clone();
+        suppose_for_node(&spec, &mut drained_view, Verb::Drain, node);
+        preview.groups.extend(group_effects(&spec, &drained_view, |_| false));
     }
     preview
 }
@@ -45,10 +45,10 @@ fn choose_destination(
     intent: &Intent,
 ) -> Result<(), Problem> {
     let group: GroupName = parse(&intent.subject)?;
-    let copies = view.groups.get(&group).map_or(&[][..], |known| &known.copies);
-    let has_roles = copies.iter().any(|copy| copy.primary);
+    let instances = view.groups.get(&group).map_or(&[][..], |known| &known.copies);
+    let has_roles = instances.iter().any(|instance| instance.primary);
     let is_there =
-        |name| copies.iter().any(|copy| copy.owned && copy.node == name && copy.primary == has_roles);
+        |name| instances.iter().any(|instance| instance.owned && instance.node == name && instance.primary == has_roles);
     let others = view.nodes.iter().filter(|node| !is_there(node.name.clone()));
     preview.destinations = others
         .map(|node| Destination {
@@ -56,8 +56,8 @@ fn choose_destination(
             refusal: refusal(spec, view, &group, &node.name),
         })
         .collect();
-    let asked = (!intent.to.is_empty()).then(|| parse(&intent.to)).transpose()?;
-    let to = destination(spec, view, &group, asked.as_ref())?;
+    let requested = (!intent.to.is_empty()).then(|| parse(&intent.to)).transpose()?;
+    let to = destination(spec, view, &group, requested.as_ref())?;
     preview.title += &format!(" to {to}");
     preview.command += &format!(" --to {to}");
     preview.to = Some(to.to_string());
@@ -73,13 +73,13 @@ fn suppose_for_groups(state: &ClusterState, spec: &ClusterSpec, view: &mut View,
             Verb::Online => (known.wanted_offline, known.failures, known.failovers) = Default::default(),
             Verb::Offline => known.wanted_offline = true,
             Verb::MaintenanceOn => known.maintenance = true,
-            // The maintenance of the cluster and that of a group end separately.
+            // Maintenance mode is turned off separately for the cluster and for each group.
             Verb::MaintenanceOff if name.is_empty() => {
                 known.maintenance = state.groups.get(&group.name).is_some_and(|record| record.maintenance);
             }
             Verb::MaintenanceOff => known.maintenance = state.maintenance,
             Verb::Clear => {
-                let runs = known.copies.iter().any(|copy| copy.owned);
+                let runs = known.copies.iter().any(|instance| instance.owned);
                 known.failures.retain(|failure| runs && failure.resource.as_str() != resource);
             }
             Verb::Restart => mark_changed(view, &group.name, resource),
@@ -93,10 +93,10 @@ fn suppose_for_groups(state: &ClusterState, spec: &ClusterSpec, view: &mut View,
     }
 }
 
-/// Has the planner restart a resource wherever it runs.
+/// Marks a resource as changed, so that the planner restarts it wherever it runs.
 pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
-    let copies = view.groups.get_mut(group).into_iter().flat_map(|known| &mut known.copies);
-    for (name, state) in copies.flat_map(|copy| &mut copy.resources) {
+    let instances = view.groups.get_mut(group).into_iter().flat_map(|known| &mut known.copies);
+    for (name, state) in instances.flat_map(|instance| &mut instance.resources) {
         if name.as_str() == resource && *state == State::Online {
             *state = State::Changed;
         }
@@ -105,8 +105,8 @@ pub(crate) fn mark_changed(view: &mut View, group: &GroupName, resource: &str) {
 
 fn suppose_for_node(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str) {
     if verb == Verb::ConfirmDown {
-        let copies = view.groups.values_mut().flat_map(|group| &mut group.copies);
-        copies.filter(|copy| copy.node.as_str() == name).for_each(|copy| copy.takeover = Takeover::Now);
+        let instances = view.groups.values_mut().flat_map(|group| &mut group.copies);
+        instances.filter(|instance| instance.node.as_str() == name).for_each(|instance| instance.takeover = Takeover::Now);
     }
     let Some(node) = view.nodes.iter_mut().find(|node| node.name.as_str() == name) else { return };
     match verb {
@@ -116,7 +116,7 @@ fn suppose_for_node(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str)
         Verb::Resume => node.standing = Standing::Up,
         Verb::Evict => {
             let lost = Hypothesis::Node(node.name.clone(), Standing::Down);
-            // Its vote goes with it, so the others keep their quorum: without networks the planner isolates nobody.
+            // Eviction also removes the vote, so the others keep quorum. Without networks, no node is seen as isolated.
             view.nodes.iter_mut().for_each(|node| node.networks.clear());
             let _ = lost.apply(spec, view);
         }
@@ -124,7 +124,8 @@ fn suppose_for_node(spec: &ClusterSpec, view: &mut View, verb: Verb, name: &str)
     }
 }
 
-/// The groups that a plan touches, and of those that stay down the ones that the change `concerns`.
+/// Returns the effects on the groups that the plan changes. A group that is already down and stays down is included
+/// only if `concerns` selects it.
 pub(crate) fn group_effects(
     spec: &ClusterSpec,
     view: &View,
@@ -134,8 +135,8 @@ pub(crate) fn group_effects(
     let is_affected = |report: &&GroupReport| match report.outcome {
         Outcome::Stays | Outcome::Frozen => false,
         Outcome::Down => {
-            let mut copies = view.groups.get(&report.group).into_iter().flat_map(|known| &known.copies);
-            concerns(&report.group) || copies.any(|copy| copy.owned)
+            let mut instances = view.groups.get(&report.group).into_iter().flat_map(|known| &known.copies);
+            concerns(&report.group) || instances.any(|instance| instance.owned)
         }
         _ => true,
     };
@@ -149,7 +150,7 @@ pub(crate) fn group_effects(
     plan.report.groups.iter().filter(is_affected).map(effect).collect()
 }
 
-/// The longest chain of time limits that ends in a step of the group, if the plan stops and starts it.
+/// If the plan stops and starts the group, returns the longest chain of timeouts that ends in one of its steps.
 fn interruption_limit_ms(spec: &ClusterSpec, plan: &Plan, group: &GroupName) -> Option<u64> {
     let own = || plan.steps.iter().filter(|step| step.group == *group);
     own().find(|step| step.action == Action::Stop).and(own().find(|step| step.action == Action::Start))?;
@@ -158,7 +159,7 @@ fn interruption_limit_ms(spec: &ClusterSpec, plan: &Plan, group: &GroupName) -> 
             .group(&step.group)?
             .resources
             .iter()
-            .find(|one| Some(&one.name) == step.resource.as_ref())?;
+            .find(|resource| Some(&resource.name) == step.resource.as_ref())?;
         match step.action {
             Action::Start => {
                 Some(resource.policy.online_within_ms.unwrap_or(execution::ONLINE_WITHIN.as_millis() as u64))
