@@ -1,4 +1,4 @@
-//! Asking a member for admission, with a join token.
+//! The client side of joining: requests admission from a member, with a join token.
 
 use crate::tls::{self, TlsError, connect, verify, verify::Pin};
 use api::{Problem, ProblemKind};
@@ -10,34 +10,34 @@ use model::{Endpoint, NodeName, Secret};
 use std::io;
 use std::time::Duration;
 
-/// How long the member may take to answer, in all.
+/// The timeout of the whole join request.
 const ADMISSION: Duration = Duration::from_secs(30);
 
-/// How long a connection to it may take.
+/// The timeout for connecting to the member.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// The largest answer that is read.
+/// The size limit of the response.
 const LARGEST_ANSWER: usize = 4 << 20;
 
-/// The reasons for which there is no admission.
+/// The reason why a join request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmissionError {
-    /// What answers there belongs to another cluster than the token. Nothing was sent to it.
-    #[error("{0} does not belong to the cluster that made this token; nothing was sent to it")]
+    /// The server does not belong to the cluster that issued the token. The request was not sent.
+    #[error("{0} does not belong to the cluster that issued this token; the join request was not sent")]
     Foreign(Endpoint),
-    /// Nobody answers there.
-    #[error("cannot reach a member at {address}: {problem}")]
+    /// The member did not respond.
+    #[error("could not reach a member at {address}: {problem}")]
     Unreachable {
-        /// The address.
+        /// The member's address.
         address: Endpoint,
-        /// Why.
+        /// The underlying error.
         problem: String,
     },
-    /// The member has refused.
+    /// The member rejected the request.
     #[error("{0}")]
     Refused(Problem),
-    /// The answer cannot be used.
-    #[error("the member's answer is not usable: {0}")]
+    /// The response is invalid.
+    #[error("invalid response from the member: {0}")]
     Unusable(String),
 }
 
@@ -53,10 +53,10 @@ impl From<TlsError> for AdmissionError {
     }
 }
 
-/// Asks the member at `address`.
+/// Sends a join request to the member at `address`.
 ///
 /// # Errors
-/// [`AdmissionError`].
+/// Fails if the member is unreachable, belongs to another cluster, rejects the request or sends an invalid response.
 pub async fn request(
     address: Endpoint,
     token: &JoinToken,
@@ -64,7 +64,7 @@ pub async fn request(
 ) -> Result<JoinAnswer, AdmissionError> {
     let body = serde_json::to_vec(request)?;
     let sent = tokio::time::timeout(ADMISSION, post(address, token.ca_pin, body.into())).await;
-    let sent = sent.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")));
+    let sent = sent.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "request timed out")));
     let (status, body) = sent.map_err(|error| {
         if verify::is_foreign_cluster(&error) {
             return AdmissionError::Foreign(address);
@@ -75,7 +75,7 @@ pub async fn request(
         return Ok(serde_json::from_slice(&body)?);
     }
     let problem = serde_json::from_slice::<Problem>(&body).unwrap_or_else(|_| {
-        Problem::new(ProblemKind::Internal, format!("{address} answered with status {status}"))
+        Problem::new(ProblemKind::Internal, format!("{address} responded with HTTP status {status}"))
     });
     Err(AdmissionError::Refused(problem))
 }
@@ -90,9 +90,9 @@ async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16,
         .header(hyper::header::HOST, tls::SERVER_NAME)
         .body(Full::new(body))
         .map_err(io::Error::other)?;
-    let answer = sender.send_request(request).await.map_err(io::Error::other)?;
-    let status = answer.status().as_u16();
-    let body = Limited::new(answer.into_body(), LARGEST_ANSWER)
+    let response = sender.send_request(request).await.map_err(io::Error::other)?;
+    let status = response.status().as_u16();
+    let body = Limited::new(response.into_body(), LARGEST_ANSWER)
         .collect()
         .await
         .map_err(io::Error::other)?
@@ -101,32 +101,33 @@ async fn post(address: Endpoint, pin: [u8; 32], body: Bytes) -> io::Result<(u16,
     Ok((status, body))
 }
 
-/// The identity of the node `name`, which holds `key`, if the answer fits what was asked.
+/// Validates a join response, and builds the identity of the node `name`, which holds `key`.
 ///
 /// # Errors
-/// [`AdmissionError::Unusable`].
+/// Returns [`AdmissionError::InvalidResponse`] if the CA does not match the token or the certificate does not match
+/// `key`.
 pub fn identity(
     name: &NodeName,
     key: &Secret,
     token: &JoinToken,
-    answer: &JoinAnswer,
+    response: &JoinAnswer,
 ) -> Result<Identity, AdmissionError> {
-    let authority = tls::certificate(&answer.ca_certificate)?;
-    if tls::sha256(authority.as_ref()) != token.ca_pin {
-        return Err(AdmissionError::Unusable("its authority is not the one that the token names".to_owned()));
+    let ca_certificate = tls::certificate(&response.ca_certificate)?;
+    if tls::sha256(ca_certificate.as_ref()) != token.ca_pin {
+        return Err(AdmissionError::Unusable("the cluster CA does not match the join token".to_owned()));
     }
-    // Refuses a certificate that was not made for our key.
-    tls::serve::member(&answer.certificate, key, &answer.ca_certificate)?;
+    // Fails if the certificate was not issued for our key.
+    tls::serve::member(&response.certificate, key, &response.ca_certificate)?;
     Ok(Identity {
-        cluster: answer.cluster,
-        cluster_name: answer.cluster_name.clone(),
-        node: answer.node,
+        cluster: response.cluster,
+        cluster_name: response.cluster_name.clone(),
+        node: response.node,
         node_name: name.clone(),
-        certificate: answer.certificate.clone(),
+        certificate: response.certificate.clone(),
         key: key.clone(),
-        ca_certificate: answer.ca_certificate.clone(),
-        heartbeat_key: answer.heartbeat_key.clone(),
+        ca_certificate: response.ca_certificate.clone(),
+        heartbeat_key: response.heartbeat_key.clone(),
         founding: None,
-        members: answer.members.clone(),
+        members: response.members.clone(),
     })
 }

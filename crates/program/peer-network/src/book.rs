@@ -1,30 +1,30 @@
-//! The members of the cluster: names, addresses, and the one certificate of each.
+//! The member directory: the name, addresses and single valid certificate of each cluster member.
 //!
-//! A chain to the cluster's authority proves only that some member once made the certificate, so
-//! each request is held against this book. Three cases need thought:
+//! A chain to the cluster CA proves only that a member once issued the certificate, so every request is also checked
+//! against this directory. There are three special cases:
 //!
-//! * A certificate of an *evicted* node is refused for ever, and told so, that it can stop.
-//! * A node that was away does not know members that joined meanwhile, one of which may lead now
-//!   and be the only one who could tell it. Such a certificate is *unknown*: the node asks the
-//!   members it does know; if one of them lists it, it is *introduced* and may speak.
-//! * A joining node has no database yet; it starts from the list that came with its admission.
+//! * The certificate of an *evicted* node is rejected permanently. The node is given the reason, so that it can stop.
+//! * A node that was offline does not know the members that joined in the meantime. One of them may now be the leader,
+//!   and thus the only node that could send the update. Such a certificate is *unknown*: the node queries the members
+//!   that it knows, and if one of them lists the certificate, its owner is *introduced* and accepted.
+//! * A joining node has no cluster database yet. It starts with the member list from the join response.
 //!
-//! And a member may *move*: it comes back at other addresses, says so when it greets, and can write
-//! them into the database only once it is reached there.
+//! A member may also *move* to other addresses. It announces them in its hello request, because it can record them in
+//! the cluster database only after it is reachable there.
 
 use model::stored::{ClusterState, MemberHint};
 use model::{Endpoint, NodeId, NodeName};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-/// The holder of a certificate.
+/// The owner of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Holder {
-    /// A member's.
+    /// A current member.
     Member(NodeId, NodeName),
-    /// A former member's.
+    /// A former member that was evicted.
     Evicted(NodeName),
-    /// Nobody that this node knows.
+    /// This node does not know the certificate.
     Unknown,
 }
 
@@ -36,7 +36,7 @@ struct Pages {
     moved: BTreeMap<NodeId, Move>,
 }
 
-/// A member serves elsewhere than where it is listed.
+/// An address change that a member has announced and that is not recorded yet.
 #[derive(Debug)]
 struct Move {
     from: Vec<Endpoint>,
@@ -48,7 +48,7 @@ impl Pages {
         self.members.values().chain(self.introduced.values())
     }
 
-    /// The member as it is to be met.
+    /// Returns the member with its announced addresses, if they replace the listed ones.
     fn now(&self, listed: &MemberHint) -> MemberHint {
         let moved = self.moved.get(&listed.id).filter(|moved| moved.from == listed.endpoints);
         let endpoints = moved.map_or(&listed.endpoints, |moved| &moved.to).clone();
@@ -56,7 +56,7 @@ impl Pages {
     }
 }
 
-/// The members, shared.
+/// The member directory. Clones share the same data.
 #[derive(Debug, Clone, Default)]
 pub struct Book(Arc<RwLock<Pages>>);
 
@@ -69,103 +69,103 @@ impl Book {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins with what the admission said.
+    /// Replaces the contents with `members`, for example those from a join response.
     pub fn begin(&self, members: &[MemberHint]) {
         let members = members.iter().map(|member| (member.id, member.clone())).collect();
         *self.write() = Pages { members, ..Pages::default() };
     }
 
-    /// Follows the cluster database. A state that has not even formed says nothing.
+    /// Updates the directory from the cluster database. A state in which no cluster has been formed is ignored.
     pub fn follow(&self, state: &ClusterState) {
         if state.cluster.is_none() {
             return;
         }
-        let mut pages = self.write();
+        let mut entries = self.write();
         let known_until = state.last_node;
         let listed = members_of(state).into_iter().map(|member| (member.id, member)).collect();
-        // A joining node replays the log from its beginning. Meanwhile it must still accept the later members, of which
-        // it knows from its admission: one of them may be the leader that sends the rest.
-        let previous = std::mem::replace(&mut pages.members, listed);
-        pages.introduced.extend(previous);
-        // An introduced node that the database knows by now is a member or evicted.
-        pages.introduced.retain(|id, _| *id > known_until);
-        let Pages { members, moved, .. } = &mut *pages;
+        // A joining node replays the log from the start. Meanwhile it must still accept the later members, which it
+        // knows from the join response: one of them may be the leader that sends the rest of the log.
+        let previous = std::mem::replace(&mut entries.members, listed);
+        entries.introduced.extend(previous);
+        // Once the database has reached an introduced node's id, that node is either a member or evicted.
+        entries.introduced.retain(|id, _| *id > known_until);
+        let Pages { members, moved, .. } = &mut *entries;
         moved.retain(|id, moved| members.get(id).is_some_and(|listed| listed.endpoints == moved.from));
-        pages.evicted =
-            state.evicted.values().map(|gone| (gone.certificate.clone(), gone.name.clone())).collect();
+        entries.evicted =
+            state.evicted.values().map(|evicted| (evicted.certificate.clone(), evicted.name.clone())).collect();
     }
 
-    /// A known member vouches for these.
+    /// Adds the members that a known member has listed. Existing members and evicted certificates are skipped.
     pub fn introduce(&self, members: Vec<MemberHint>) {
-        let mut pages = self.write();
+        let mut entries = self.write();
         for member in members {
-            if !pages.members.contains_key(&member.id) && !pages.evicted.contains_key(&member.certificate) {
-                pages.introduced.insert(member.id, member);
+            if !entries.members.contains_key(&member.id) && !entries.evicted.contains_key(&member.certificate) {
+                entries.introduced.insert(member.id, member);
             }
         }
     }
 
-    /// A member, whose life is accepted, says where it serves. What the database says next of it
-    /// counts more.
+    /// Records the addresses that a member with an accepted incarnation has announced. The next change of its addresses
+    /// in the cluster database takes precedence.
     pub fn serves_at(&self, id: NodeId, endpoints: &[Endpoint]) {
-        let mut pages = self.write();
-        let Some(listed) = pages.members.get(&id).or_else(|| pages.introduced.get(&id)) else { return };
+        let mut entries = self.write();
+        let Some(listed) = entries.members.get(&id).or_else(|| entries.introduced.get(&id)) else { return };
         let moved = Move { from: listed.endpoints.clone(), to: endpoints.to_vec() };
         if moved.from == moved.to || moved.to.is_empty() {
-            pages.moved.remove(&id);
+            entries.moved.remove(&id);
         } else {
-            pages.moved.insert(id, moved);
+            entries.moved.insert(id, moved);
         }
     }
 
-    /// The holder of the certificate with this fingerprint.
+    /// Returns the owner of the certificate with this fingerprint.
     #[must_use]
     pub fn holder(&self, fingerprint: &str) -> Holder {
-        let pages = self.read();
-        if let Some(name) = pages.evicted.get(fingerprint) {
+        let entries = self.read();
+        if let Some(name) = entries.evicted.get(fingerprint) {
             return Holder::Evicted(name.clone());
         }
-        pages
+        entries
             .all()
             .find(|member| member.certificate == fingerprint)
             .map_or(Holder::Unknown, |member| Holder::Member(member.id, member.name.clone()))
     }
 
-    /// A member, introduced ones included.
+    /// Returns the member with this id, which may be an introduced one.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<MemberHint> {
-        let pages = self.read();
-        let listed = pages.members.get(&id).or_else(|| pages.introduced.get(&id))?;
-        Some(pages.now(listed))
+        let entries = self.read();
+        let listed = entries.members.get(&id).or_else(|| entries.introduced.get(&id))?;
+        Some(entries.now(listed))
     }
 
-    /// Whether a member is a witness.
+    /// Returns whether a member is a witness.
     #[must_use]
     pub fn is_witness(&self, id: NodeId) -> bool {
         self.member(id).is_some_and(|member| member.witness)
     }
 
-    /// All members, introduced ones included.
+    /// Returns all members, including introduced ones.
     #[must_use]
     pub fn members(&self) -> Vec<MemberHint> {
-        let pages = self.read();
-        pages.all().map(|listed| pages.now(listed)).collect()
+        let entries = self.read();
+        entries.all().map(|listed| entries.now(listed)).collect()
     }
 
-    /// A member's name, or its number where the name is not known.
+    /// Returns a member's name, or its node id if the name is unknown.
     #[must_use]
     pub fn name(&self, id: NodeId) -> String {
         self.member(id).map_or_else(|| format!("node number {id}"), |member| member.name.to_string())
     }
 
-    /// Where a member serves.
+    /// Returns a member's addresses, or none if the member is unknown.
     #[must_use]
     pub fn endpoints(&self, id: NodeId) -> Vec<Endpoint> {
         self.member(id).map(|member| member.endpoints).unwrap_or_default()
     }
 }
 
-/// The members that a state lists.
+/// Returns the members that the cluster database lists.
 #[must_use]
 pub fn members_of(state: &ClusterState) -> Vec<MemberHint> {
     let hint = |(id, node): (NodeId, &model::stored::NodeRecord)| MemberHint {
@@ -194,17 +194,17 @@ mod tests {
 
     #[test]
     fn a_member_that_has_moved_is_met_where_it_says() {
-        let book = Book::default();
-        book.begin(&[hint(1, "aa"), hint(2, "bb")]);
+        let directory = Book::default();
+        directory.begin(&[hint(1, "aa"), hint(2, "bb")]);
         let elsewhere: Vec<Endpoint> = vec!["10.0.0.9:7400".parse().unwrap()];
-        book.serves_at(NodeId(2), &elsewhere);
-        assert_eq!(book.endpoints(NodeId(2)), elsewhere);
-        assert_eq!(book.members()[1].endpoints, elsewhere);
-        assert_eq!(book.endpoints(NodeId(1)), hint(1, "aa").endpoints, "nobody else has moved");
-        book.serves_at(NodeId(2), &hint(2, "bb").endpoints);
-        assert_eq!(book.endpoints(NodeId(2)), hint(2, "bb").endpoints, "and back");
-        book.serves_at(NodeId(9), &elsewhere);
-        assert!(book.member(NodeId(9)).is_none());
+        directory.serves_at(NodeId(2), &elsewhere);
+        assert_eq!(directory.endpoints(NodeId(2)), elsewhere);
+        assert_eq!(directory.members()[1].endpoints, elsewhere);
+        assert_eq!(directory.endpoints(NodeId(1)), hint(1, "aa").endpoints, "other members are unaffected");
+        directory.serves_at(NodeId(2), &hint(2, "bb").endpoints);
+        assert_eq!(directory.endpoints(NodeId(2)), hint(2, "bb").endpoints, "the member has moved back");
+        directory.serves_at(NodeId(9), &elsewhere);
+        assert!(directory.member(NodeId(9)).is_none());
     }
 
     #[test]
@@ -219,26 +219,26 @@ mod tests {
         };
         let mut state =
             ClusterState { cluster: Some(cluster), last_node: NodeId(2), ..ClusterState::default() };
-        let book = Book::default();
-        book.begin(&[hint(5, "leader")]);
-        book.follow(&state);
-        assert!(matches!(book.holder("leader"), Holder::Member(NodeId(5), _)));
+        let directory = Book::default();
+        directory.begin(&[hint(5, "leader")]);
+        directory.follow(&state);
+        assert!(matches!(directory.holder("leader"), Holder::Member(NodeId(5), _)));
         state.last_node = NodeId(5);
-        book.follow(&state);
+        directory.follow(&state);
         assert_eq!(
-            book.holder("leader"),
+            directory.holder("leader"),
             Holder::Unknown,
-            "the database has reached it and does not list it"
+            "the database has reached this node id and does not list the node"
         );
     }
 
     #[test]
     fn an_introduced_member_may_speak_until_the_database_knows_better() {
-        let book = Book::default();
-        book.begin(&[hint(1, "aa")]);
-        assert_eq!(book.holder("bb"), Holder::Unknown);
-        book.introduce(vec![hint(1, "zz"), hint(2, "bb")]);
-        assert_eq!(book.holder("zz"), Holder::Unknown, "nobody replaces a known member's certificate");
-        assert_eq!(book.holder("bb"), Holder::Member(NodeId(2), NodeName::new("n2").unwrap()));
+        let directory = Book::default();
+        directory.begin(&[hint(1, "aa")]);
+        assert_eq!(directory.holder("bb"), Holder::Unknown);
+        directory.introduce(vec![hint(1, "zz"), hint(2, "bb")]);
+        assert_eq!(directory.holder("zz"), Holder::Unknown, "an introduction must not replace a certificate");
+        assert_eq!(directory.holder("bb"), Holder::Member(NodeId(2), NodeName::new("n2").unwrap()));
     }
 }

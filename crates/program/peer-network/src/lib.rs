@@ -1,12 +1,12 @@
-//! How nodes reach each other.
+//! Communication between nodes.
 //!
-//! * [`tls`]: certificates, the authority of a cluster, and encrypted connections.
-//! * [`Book`]: the members, with their addresses and the one certificate of each.
-//! * [`admission`]: how a node asks to become a member.
-//! * [`Links`]: requests to members, on whichever network works.
-//! * [`paths`]: what nodes ask each other.
+//! * [`tls`]: certificates, the cluster CA and encrypted connections.
+//! * [`MemberDirectory`]: the members, with their addresses and certificates.
+//! * [`admission`]: the client side of a join request.
+//! * [`Links`]: requests to members, with failover between networks.
+//! * [`paths`]: the paths of peer requests.
 //!
-//! The daemon's routes decide who may do what.
+//! Authorization is left to the daemon's routes.
 
 pub mod admission;
 pub mod book;

@@ -1,14 +1,14 @@
-//! Calls to other nodes: over HTTP/1.1, on connections that stay open, on whichever network works.
+//! Requests to other nodes, over persistent HTTP/1.1 connections with failover between networks.
 //!
-//! A connection carries one call at a time, and there are as many as there are calls at the same time:
-//! two or three. So a snapshot that is on its way for seconds is in no heartbeat's way, as it would be on
-//! one connection for all; and a small call is one write and one read (HTTP/2: two writes, three tasks
-//! and a quarter of an idle leader's processor time, measured).
+//! A connection carries one request at a time, so there are as many connections as concurrent requests, typically two
+//! or three. A snapshot transfer that takes seconds therefore delays no heartbeat, as it would on a shared connection.
+//! A small request costs one write and one read. (HTTP/2 was measured at two writes, three tasks and a quarter of an
+//! idle leader's CPU time.)
 //!
-//! A call goes out on the first network that looks well. If no answer has come after its share of
-//! the time, the link is suspected and the call is sent again on the next network, so the loss of
-//! one network of two costs a part of one call and no more. Sending twice is safe: the engine's
-//! messages are idempotent, and a write carries the id by which it is recognised.
+//! A request is sent on the first network that appears healthy. If no response arrives within that network's share of
+//! the timeout, the link is marked suspect and the request is resent on the next network. Losing one of two networks
+//! thus costs only part of one request's timeout. Resending is safe: Raft messages are idempotent, and a write carries
+//! an id by which duplicates are detected.
 
 use super::paths::{INCARNATION, MEMBERS, RAFT};
 use crate::tls::{self, connect};
@@ -29,16 +29,16 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The largest answer that is read from a peer: a snapshot's bound and some air.
+/// The size limit of a peer's response: the snapshot size limit plus a margin.
 const LARGEST_ANSWER: usize = 80 << 20;
 
-/// For how long a link that did not answer is avoided while there is another one.
+/// How long a link that did not respond is avoided, if another link is available.
 const SUSPECT: Duration = Duration::from_secs(2);
 
-/// The shortest share of time that a link is given: a TLS handshake and a small answer.
+/// The minimum timeout of one attempt. It allows for a TLS handshake and a small response.
 const SHORTEST_SHARE: Duration = Duration::from_millis(25);
 
-/// Connections that are kept although nothing is under way on them.
+/// The maximum number of idle connections that are kept open on each link.
 const IDLE_MAX: usize = 8;
 
 /// A call with a longer timeout than this is checked by a probe, so that it fails early if the node is unreachable.
@@ -50,16 +50,16 @@ const PROBE_DELAY: Duration = Duration::from_millis(500);
 /// The timeout of that probe, for all networks together.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Why a call failed.
+/// The reason why a request to a peer failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CallError {
-    /// The node is not in the book, or this node is no member.
-    #[error("its address is not known")]
+    /// The node is not in the member directory, or this node is not a member.
+    #[error("the node's address is unknown")]
     NoAddress,
-    /// Nothing came back. Whether the call was carried out is not known.
+    /// No response was received. The request may or may not have been executed.
     #[error("{0}")]
     NoAnswer(String),
-    /// It answered that it would not.
+    /// The peer rejected the request.
     #[error("{0}")]
     Refused(Problem),
 }
@@ -67,19 +67,18 @@ pub enum CallError {
 /// The connections to one node on one network.
 #[derive(Default)]
 struct Link {
-    /// Open, and nothing is under way on them.
+    /// Open connections with no request in progress.
     idle: Vec<SendRequest<Full<Bytes>>>,
     suspect_until: Option<Instant>,
 }
 
 type Key = (NodeId, Endpoint);
 
-/// The connections of one membership. A call is made under one of them from its beginning to its
-/// end: what was opened under a former membership is never used for the next, where the answer
-/// would be one to somebody else ("you were evicted").
+/// The connections of one cluster membership. A request uses the same membership from start to finish. Connections of
+/// an earlier membership are never reused, because the response would refer to the old identity ("you were evicted").
 #[derive(Default)]
 struct Membership {
-    /// How it connects, and in which cluster; absent until this node is a member.
+    /// The TLS configuration and the cluster id. `None` until this node is a member.
     client: Option<(Arc<ClientConfig>, ClusterId)>,
     links: Mutex<BTreeMap<Key, Link>>,
 }
@@ -92,13 +91,13 @@ impl Membership {
 }
 
 struct Inner {
-    /// This node's own addresses; a call leaves from the one on the network that it goes to.
+    /// This node's addresses. A request is sent from the address on the destination's network.
     own: Vec<IpAddr>,
     incarnation: Incarnation,
     membership: RwLock<Arc<Membership>>,
 }
 
-/// The ways to all nodes; clones share them.
+/// The connection pools for all peers. Clones share the same pools.
 #[derive(Clone)]
 pub struct Links(Arc<Inner>);
 
@@ -109,44 +108,44 @@ impl std::fmt::Debug for Links {
 }
 
 impl Links {
-    /// No way to anybody yet.
+    /// Creates an empty pool. Requests fail until [`Self::become_member`] is called.
     #[must_use]
     pub fn new(own: Vec<IpAddr>, incarnation: Incarnation) -> Self {
         Self(Arc::new(Inner { own, incarnation, membership: RwLock::default() }))
     }
 
-    /// From now on calls are made with this identity; open connections are closed.
+    /// Uses this identity for all further requests, and closes the open connections.
     pub fn become_member(&self, client: Arc<ClientConfig>, cluster: ClusterId) {
         let membership = Membership { client: Some((client, cluster)), links: Mutex::default() };
         *self.0.membership.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(membership);
     }
 
-    /// Calls a member: POSTs `body` and returns the answer's body.
+    /// Sends `body` to a member in a POST request, and returns the response body.
     ///
-    /// `well` says of each of the member's networks, by its place, whether heartbeats arrive on it. A long `limit` is for
-    /// a node that works on the request: one that does not answer a probe either is not waited for.
+    /// `is_healthy` reports, by network index, whether the member's heartbeats arrive on that network. A long `timeout`
+    /// is meant for a node that is processing the request: the call fails early if a probe gets no response either.
     ///
     /// # Errors
-    /// [`CallError`].
+    /// Fails if the member has no address, does not respond in time or rejects the request.
     pub async fn call(
         &self,
         to: &MemberHint,
-        well: impl Fn(usize) -> bool,
+        is_healthy: impl Fn(usize) -> bool,
         path: &str,
         body: Bytes,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let call = self.call_on_any_network(to, &well, path, body, limit);
+        let call = self.call_on_any_network(to, &is_healthy, path, body, timeout);
         // A witness does not serve the probe, and a snapshot may saturate the link.
-        if limit <= LONG_CALL_TIMEOUT || to.witness || path == RAFT {
+        if timeout <= LONG_CALL_TIMEOUT || to.witness || path == RAFT {
             return call.await;
         }
         let probe = async {
             tokio::time::sleep(PROBE_DELAY).await;
-            self.call_on_any_network(to, &well, MEMBERS, Bytes::new(), PROBE_TIMEOUT).await
+            self.call_on_any_network(to, &is_healthy, MEMBERS, Bytes::new(), PROBE_TIMEOUT).await
         };
         tokio::select! {
-            answer = call => answer,
+            response = call => response,
             Err(error @ CallError::NoAnswer(_)) = probe => Err(error),
         }
     }
@@ -154,36 +153,39 @@ impl Links {
     async fn call_on_any_network(
         &self,
         to: &MemberHint,
-        well: &impl Fn(usize) -> bool,
+        is_healthy: &impl Fn(usize) -> bool,
         path: &str,
         body: Bytes,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
         let membership = self.0.membership.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let deadline = Instant::now() + limit;
-        let mut ways: Vec<(usize, Endpoint)> = to.endpoints.iter().copied().enumerate().collect();
+        let deadline = Instant::now() + timeout;
+        let mut paths: Vec<(usize, Endpoint)> = to.endpoints.iter().copied().enumerate().collect();
         let now = Instant::now();
-        ways.sort_by_key(|(place, endpoint)| {
+        paths.sort_by_key(|(index, endpoint)| {
             let suspect =
                 membership.with_link((to.id, *endpoint), |link| link.suspect_until.is_some_and(|t| t > now));
-            (suspect, !well(*place), *place)
+            (suspect, !is_healthy(*index), *index)
         });
         let mut failure = CallError::NoAddress;
-        for (tried, (_, endpoint)) in ways.iter().enumerate() {
+        for (tried, (_, endpoint)) in paths.iter().enumerate() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
             }
-            let ways_left = u32::try_from(ways.len() - tried).unwrap_or(1);
-            let share = (left / ways_left).max(SHORTEST_SHARE).min(left);
-            let once = self.once(&membership, to, *endpoint, path, body.clone(), left);
-            let answer = tokio::time::timeout(share, once).await;
-            match answer {
-                Ok(Ok(answer)) => return Ok(answer),
+            let paths_left = u32::try_from(paths.len() - tried).unwrap_or(1);
+            let share = (left / paths_left).max(SHORTEST_SHARE).min(left);
+            let attempt = self.once(&membership, to, *endpoint, path, body.clone(), left);
+            let response = tokio::time::timeout(share, attempt).await;
+            match response {
+                Ok(Ok(response)) => return Ok(response),
                 Ok(Err(refused @ CallError::Refused(_))) => return Err(refused),
                 Ok(Err(error)) => failure = error,
                 Err(_) => {
-                    failure = CallError::NoAnswer(format!("no answer from {endpoint} within {share:?}"));
+                    failure = CallError::NoAnswer(format!(
+                        "no response from {endpoint} within {}",
+                        model::HumanDuration(share)
+                    ));
                 }
             }
             membership.with_link((to.id, *endpoint), |link| {
@@ -200,21 +202,21 @@ impl Links {
         endpoint: Endpoint,
         path: &str,
         body: Bytes,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let no_answer = |what: &str, error: &dyn std::fmt::Display| {
+        let no_response = |what: &str, error: &dyn std::fmt::Display| {
             CallError::NoAnswer(format!("{what} {endpoint}: {error}"))
         };
         let key = (to.id, endpoint);
-        let (connection, answer) = loop {
+        let (connection, response) = loop {
             let idle = membership.with_link(key, |link| link.idle.pop());
             let reused = idle.is_some();
             let mut connection = match idle {
                 Some(idle) => idle,
                 None => self
-                    .connection(membership, to, endpoint, limit)
+                    .connection(membership, to, endpoint, timeout)
                     .await
-                    .map_err(|error| no_answer("connecting to", &error))?,
+                    .map_err(|error| no_response("could not connect to", &error))?,
             };
             let request = Request::builder()
                 .method(Method::POST)
@@ -222,25 +224,25 @@ impl Links {
                 .header(HOST, tls::SERVER_NAME)
                 .header(INCARNATION, self.0.incarnation.to_string())
                 .body(Full::new(body.clone()))
-                .map_err(|error| no_answer("asking", &error))?;
-            let answer = match connection.ready().await {
+                .map_err(|error| no_response("could not build a request for", &error))?;
+            let response = match connection.ready().await {
                 Ok(()) => connection.send_request(request).await,
                 Err(error) => Err(error),
             };
-            match answer {
-                Ok(answer) => break (connection, answer),
-                // The other one's daemon was replaced while nothing was under way.
+            match response {
+                Ok(response) => break (connection, response),
+                // The peer's daemon was restarted while the connection was idle. Retry on another connection.
                 Err(_) if reused => {}
-                Err(error) => return Err(no_answer("asking", &error)),
+                Err(error) => return Err(no_response("no response from", &error)),
             }
         };
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), LARGEST_ANSWER)
+        let status = response.status();
+        let body = Limited::new(response.into_body(), LARGEST_ANSWER)
             .collect()
             .await
-            .map_err(|error| no_answer("reading from", &error))?
+            .map_err(|error| no_response("could not read the response from", &error))?
             .to_bytes();
-        // Only now: what is dropped before its answer came is closed, and its answer is nobody else's.
+        // Pooled only now: a cancelled request closes its connection, so no other request can receive its response.
         membership.with_link(key, |link| {
             if !connection.is_closed() && link.idle.len() < IDLE_MAX {
                 link.idle.push(connection);
@@ -251,35 +253,35 @@ impl Links {
         }
         match serde_json::from_slice::<Problem>(&body) {
             Ok(problem) => Err(CallError::Refused(problem)),
-            Err(_) => Err(no_answer("an answer that is not Steadfast's from", &status)),
+            Err(_) => Err(no_response("unexpected non-Steadfast response from", &status)),
         }
     }
 
-    /// A new connection.
+    /// Opens a connection, and verifies that the server presents the member's certificate.
     async fn connection(
         &self,
         membership: &Membership,
         to: &MemberHint,
         endpoint: Endpoint,
-        limit: Duration,
+        timeout: Duration,
     ) -> io::Result<SendRequest<Full<Bytes>>> {
         let (client, cluster) =
-            membership.client.clone().ok_or_else(|| io::Error::other("this node is no member yet"))?;
+            membership.client.clone().ok_or_else(|| io::Error::other("this node is not a member yet"))?;
         let from = same_network(&self.0.own, endpoint.0.ip());
         let name = match to.witness {
             true => tls::witness_name(cluster),
             false => tls::SERVER_NAME.to_owned(),
         };
-        let stream = connect::open(client, endpoint, &name, from, limit).await?;
-        let shown = connect::shown(&stream).map(|certificate| tls::fingerprint(&certificate));
-        if shown.as_deref() != Some(to.certificate.as_str()) {
-            return Err(io::Error::other(format!("what answers there is not {}", to.name)));
+        let stream = connect::open(client, endpoint, &name, from, timeout).await?;
+        let presented = connect::shown(&stream).map(|certificate| tls::fingerprint(&certificate));
+        if presented.as_deref() != Some(to.certificate.as_str()) {
+            return Err(io::Error::other(format!("the server's certificate is not that of {}", to.name)));
         }
         let (sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection to a peer ended");
+                tracing::debug!(%error, "peer connection closed with an error");
             }
         });
         membership.with_link((to.id, endpoint), |link| link.suspect_until = None);
@@ -287,17 +289,17 @@ impl Links {
     }
 }
 
-/// Our address that shares the longest prefix with theirs, so that each network carries its own
-/// traffic, and its loss is the loss of that traffic alone.
+/// Returns the local address that shares the longest prefix with `remote`. Each network then carries only its own
+/// traffic, so the loss of one network does not affect the others.
 #[must_use]
-pub fn same_network(own: &[IpAddr], theirs: IpAddr) -> Option<IpAddr> {
+pub fn same_network(own: &[IpAddr], remote: IpAddr) -> Option<IpAddr> {
     let bits = |ip: &IpAddr| match ip {
         IpAddr::V4(v4) => u128::from(u32::from(*v4)) << 96,
         IpAddr::V6(v6) => u128::from(*v6),
     };
     own.iter()
-        .filter(|ip| ip.is_ipv4() == theirs.is_ipv4() && ip.is_loopback() == theirs.is_loopback())
-        .max_by_key(|ip| (bits(ip) ^ bits(&theirs)).leading_zeros())
+        .filter(|ip| ip.is_ipv4() == remote.is_ipv4() && ip.is_loopback() == remote.is_loopback())
+        .max_by_key(|ip| (bits(ip) ^ bits(&remote)).leading_zeros())
         .copied()
 }
 

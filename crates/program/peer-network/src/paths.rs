@@ -1,78 +1,79 @@
-//! The paths of requests between nodes, on the same port as the API. Only members may use them.
+//! The paths of peer requests, which are served on the same port as the API. Only members may use them.
 
-/// "May I go on?": [`model::stored::LeaseRequest`], answered with a [`model::stored::LeaseGrant`], or nothing.
+/// Requests a lease. Request: [`model::stored::LeaseRequest`]. Response: an optional [`model::stored::LeaseGrant`].
 pub const LEASE: &str = "/peer/v1/lease";
-/// The report of a node to the leader: `execution::Report`, answered with `execution::Sequel`.
+/// Sends a node's report to the leader. Request: `execution::Report`. Response: `execution::ReportAck`.
 pub const REPORT: &str = "/peer/v1/report";
-/// A step, to a node: `execution::Order`, answered with the life and the report that tells of it.
+/// Sends a plan step to a node. Request: `execution::Order`. Response: the node's incarnation and the number of the
+/// report that will reflect the step.
 pub const ORDER: &str = "/peer/v1/order";
-/// Several of them, each with an answer. Since protocol 2.
+/// Sends a batch of orders, with one result for each. Since protocol 2.
 pub const ORDERS: &str = "/peer/v1/orders";
-/// The leader's probe, answered with `execution::leader::reachability::BrokenLinks`. Since protocol 3.
+/// The leader's link probe. Response: `execution::leader::reachability::BrokenLinks`. Since protocol 3.
 pub const LINKS: &str = "/peer/v1/links";
-/// The groups as the asked node knows them, and which of them wait for a person.
+/// Returns the peer's view of the groups, including which of them require an administrator's action.
 pub const GROUPS: &str = "/peer/v1/groups";
-/// The leader's probe of a voter: `ProtectionHistory`, answered with `VoterFindings` (`execution::forecast`). Since protocol 3.
+/// The leader's probe of a voter. Request: `ProtectionHistory`. Response: `VoterFindings` (both in
+/// `execution::forecast`). Since protocol 3.
 pub const FAILOVER_PROBE: &str = "/peer/v1/failover-probe";
-/// Something to do with a resource that runs on the asked node.
+/// Forwards an operation on a resource that runs on the peer.
 pub const RESOURCE: &str = "/peer/v1/resource";
-/// Something that an agent on the asking node noted: a `resource_api::Note`.
+/// Sends a note from an agent on the calling node. Request: `resource_api::Note`.
 pub const NOTE: &str = "/peer/v1/note";
-/// What agents noted about the asking node: `running::notes::OwnNotes`, answered with the same of the asked one. Since
-/// protocol 2.
+/// Exchanges the agent notes about the two nodes. Request and response: `running::notes::OwnNotes`. Since protocol 2.
 pub const NOTES: &str = "/peer/v1/notes";
-/// Something happens to a copy of what has roles: `running::notify::Happens`. Answered when the copies of the asked
-/// node know.
+/// Announces a change to an instance of a promotable clone. Request: `running::notify::CloneNotification`. The peer
+/// responds after its own instances have been notified.
 pub const NOTIFY: &str = "/peer/v1/notify";
-/// The engine's messages.
+/// Carries Raft messages.
 pub const RAFT: &str = "/peer/v1/raft";
-/// A write, to the leader: [`model::stored::Proposal`], answered with [`model::stored::Outcome`].
+/// Forwards a write to the leader. Request: [`model::stored::Proposal`]. Response: [`model::stored::Outcome`].
 pub const PROPOSE: &str = "/peer/v1/propose";
-/// A daemon that has started: [`model::stored::Hello`], answered with [`model::stored::HelloAnswer`].
+/// Announces a daemon's incarnation. Request: [`model::stored::Hello`]. Response: [`model::stored::HelloAnswer`].
 pub const HELLO: &str = "/peer/v1/hello";
-/// The members as the asked node knows them: a list of [`model::stored::MemberHint`].
+/// Returns the members that the peer knows, as a list of [`model::stored::MemberHint`].
 pub const MEMBERS: &str = "/peer/v1/members";
-/// What a witness may know of the cluster: [`model::stored::WitnessBriefing`]. Since protocol 2.
+/// Returns the cluster data that a witness may read: [`model::stored::WitnessBriefing`]. Since protocol 2.
 pub const WITNESS: &str = "/peer/v1/witness";
-/// To a witness: its cluster goes on without it. Answered once it has left for good. Since protocol 2.
+/// Tells a witness that the cluster continues without it. The witness responds after it has left the cluster
+/// permanently. Since protocol 2.
 pub const RETIRE: &str = "/peer/v1/retire";
-/// Before a quorum is forced: the numbers of the lost nodes, answered with a `store::engine::LogSummary`. Daemons of
-/// protocol 2 do not serve it.
+/// Used before a quorum is forced. Request: the ids of the lost nodes. Response: `store::engine::LogSummary`. Daemons
+/// of protocol 2 do not serve it.
 pub const LOG_SUMMARY: &str = "/peer/v1/log-summary";
-/// The free space for the asked node's data directory, in bytes; `null` if it is unknown. Daemons of protocol 2 do not
-/// serve it.
+/// Returns the free space for the peer's data directory in bytes, or `null` if it is unknown. Daemons of protocol 2 do
+/// not serve it.
 pub const FREE_SPACE: &str = "/peer/v1/free-space";
-/// Whether a place can have the third vote, as seen from the asked node: a [`model::stored::VotePlace`], answered with
-/// `third_vote::settings::Tried`. Since protocol 2.
+/// Tests a tiebreaker location from the peer. Request: [`model::stored::VotePlace`]. Response:
+/// `third_vote::settings::MeasuredLatency`. Since protocol 2.
 pub const TRY_VOTE_PLACE: &str = "/peer/v1/try-vote-place";
-/// The asked node is about to be fenced, and hands over the leadership if it has it. Since protocol 3.
+/// Tells the peer that it is about to be fenced, so that it transfers leadership if it is the leader. Since protocol 3.
 pub const PREPARE_FENCE: &str = "/peer/v1/prepare-fence";
-/// The asked node's own events.
+/// Queries the peer's event log.
 pub const EVENTS: &str = "/peer/v1/events";
-/// The planner's input as the asked node has it, or had it at a plan of its own: [`api::PlanInputsQuery`], answered with
+/// Returns the peer's current planner input, or that of a recorded plan. Request: [`api::PlanInputsQuery`]. Response:
 /// [`api::PlanInputs`].
 pub const PLAN_INPUTS: &str = "/peer/v1/plan-inputs";
-/// The plans that the asked node made: [`api::PlansQuery`], answered with a list of [`api::PlanMade`].
+/// Lists the peer's recorded plans. Request: [`api::PlansQuery`]. Response: a list of [`api::PlanMade`].
 pub const PLANS: &str = "/peer/v1/plans";
-/// The types that the asked node's monitors have: a list of `resource_api::message::TypeStanding`.
+/// Lists the resource types that the peer's resource monitors provide, with the status of each.
 pub const TYPES: &str = "/peer/v1/types";
-/// The description of one of them: a [`model::TypeName`], answered with a `resource_api::TypeDescription`.
+/// Describes a resource type. Request: [`model::TypeName`]. Response: `resource_api::TypeDescription`.
 pub const TYPE: &str = "/peer/v1/type";
-/// The description of a type in a library: a `LibraryType`, answered the same.
+/// Describes a resource type in a plug-in library. Request: `LibraryType`. Response: `resource_api::TypeDescription`.
 pub const LIBRARY_TYPE: &str = "/peer/v1/library-type";
-/// The paths that a witness may ask. It votes, and so it has to be heard there; everything else it neither needs nor may
-/// read.
+/// The paths that a witness may use. It needs these in order to vote, and may not read anything else.
 pub const OPEN_TO_WITNESSES: [&str; 3] = [RAFT, HELLO, WITNESS];
 
-/// The one path that a node without a certificate may ask: [`model::stored::JoinRequest`].
+/// The only path that is open to a node without a certificate. Request: [`model::stored::JoinRequest`].
 pub const JOIN_REQUEST: &str = "/join/v1/request";
 
-/// The header in which a node says which life of it is asking.
+/// The request header that carries the incarnation of the calling node.
 pub const INCARNATION: &str = "x-steadfast-incarnation";
 
-/// The program that a node runs, and whether another one is installed.
+/// Returns the status of the peer's running program, including whether a different one is installed.
 pub const PROGRAM: &str = "/peer/v1/program";
-/// Has a daemon stop in order and start the installed program.
+/// Makes the peer's daemon shut down gracefully and start the installed program.
 pub const RESTART: &str = "/peer/v1/restart";
-/// Has a node deliver a test notification.
+/// Makes the peer deliver a test notification.
 pub const TEST_NOTIFICATION: &str = "/peer/v1/test-notification";

@@ -1,15 +1,14 @@
-//! Certificates, the cluster's authority, and encrypted connections.
+//! Certificates, the cluster CA and encrypted connections.
 //!
-//! TLS 1.3 with certificates on both sides between nodes, and no plaintext mode. Three habits make
-//! it hold on bad days:
+//! Nodes use mutual TLS 1.3; there is no plaintext mode. Three rules keep this robust:
 //!
-//! * **Certificates do not expire** (they are valid from 1975 to 4096), because a clock that is a
-//!   day or forty years off must not be able to stop a cluster, and expiry is a classic cause of
-//!   outages. What ends a certificate is the eviction of its node: the cluster database names the
-//!   one certificate of each member ([`fingerprint`]), and nothing else is accepted.
-//! * **No names are resolved.** Every node's certificate carries the same name,
-//!   [`SERVER_NAME`], and a witness's [`witness_name`] too; who a node is, its fingerprint says.
-//! * **A chain to the authority is not enough** to act as a member: see [`Book`](crate::Book).
+//! * **Certificates do not expire** (they are valid from 1975 to 4096). A clock that is wrong by a day or by forty
+//!   years must not stop a cluster, and expiry is a common cause of outages. A certificate is revoked by evicting its
+//!   node: the cluster database records one certificate for each member ([`fingerprint`]), and no other is accepted.
+//! * **No names are resolved.** Every node certificate contains the same name, [`SERVER_NAME`]; that of a witness also
+//!   contains [`witness_name`]. Nodes are identified by their fingerprints.
+//! * **A chain to the cluster CA is not sufficient** to act as a member: see
+//!   [`MemberDirectory`](crate::MemberDirectory).
 
 pub mod authority;
 pub mod connect;
@@ -26,42 +25,42 @@ use std::sync::Arc;
 
 pub use api::client::SERVER_NAME;
 
-/// The name by which a witness is called for one of its clusters: it serves several on one port.
+/// Returns the server name (SNI) of a witness in `cluster`. A witness serves several clusters on one port.
 #[must_use]
 pub fn witness_name(cluster: model::ClusterId) -> String {
     format!("{cluster}.witness.steadfast.internal")
 }
 
-/// Problems with certificates. All of them are local: bad files, or a defect.
+/// A certificate or key error. The cause is always local: an invalid file or a bug.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// Text that should hold a certificate or key does not.
-    #[error("not a certificate or key in PEM: {0}")]
+    /// The text is not a certificate or key in PEM format.
+    #[error("invalid PEM certificate or key: {0}")]
     Pem(#[from] rustls::pki_types::pem::Error),
-    /// Certificates cannot be made or read.
-    #[error("certificate: {0}")]
+    /// A certificate cannot be generated or parsed.
+    #[error("certificate error: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// They do not fit together.
-    #[error("TLS: {0}")]
+    /// rustls rejected the configuration, for example because the certificate and key do not match.
+    #[error("TLS error: {0}")]
     Rustls(#[from] rustls::Error),
-    /// The cluster's authority cannot verify clients.
-    #[error("the cluster's authority is not usable: {0}")]
+    /// The cluster CA certificate cannot be used to verify clients.
+    #[error("the cluster CA certificate is unusable: {0}")]
     Authority(#[from] rustls::server::VerifierBuilderError),
 }
 
-/// The cryptography: ring, chosen explicitly so that no other crate's features can change it.
+/// Returns the cryptography provider. ring is selected explicitly, so that other crates' features cannot change it.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// SHA-256 of a certificate, in hexadecimal: how the cluster database names it.
+/// Returns the SHA-256 of a certificate in hexadecimal, by which the cluster database identifies it.
 #[must_use]
 pub fn fingerprint(certificate: &CertificateDer<'_>) -> String {
     hex(&sha256(certificate.as_ref()))
 }
 
-/// SHA-256.
+/// Computes a SHA-256 digest.
 #[must_use]
 pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     let mut out = [0; 32];
@@ -69,7 +68,7 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     out
 }
 
-/// BLAKE3 of a secret, in hexadecimal: what the cluster database keeps of it.
+/// Returns the BLAKE3 hash of a secret in hexadecimal. The cluster database stores the hash instead of the secret.
 #[must_use]
 pub fn secret_hash(secret: &[u8]) -> String {
     blake3::hash(secret).to_hex().to_string()
@@ -83,18 +82,18 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// Reads a certificate.
+/// Parses a PEM certificate.
 ///
 /// # Errors
-/// [`TlsError::Pem`].
+/// Returns [`TlsError::Pem`] if `pem` contains no certificate.
 pub fn certificate(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
     Ok(CertificateDer::from_pem_slice(pem.as_bytes())?)
 }
 
-/// Reads a private key.
+/// Parses a PEM private key.
 ///
 /// # Errors
-/// [`TlsError::Pem`].
+/// Returns [`TlsError::Pem`] if `pem` contains no private key.
 pub fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
     Ok(PrivateKeyDer::from_pem_slice(pem.as_bytes())?)
 }

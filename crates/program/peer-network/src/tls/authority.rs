@@ -1,4 +1,4 @@
-//! The cluster's certificate authority, and the certificates it makes.
+//! The cluster CA and the certificates that it issues.
 
 use super::{SERVER_NAME, TlsError};
 use model::{ClusterId, ClusterName, CredentialName, NodeName, Secret};
@@ -8,7 +8,7 @@ use rcgen::{
 };
 use std::time::Duration;
 
-/// A certificate and its key, PEM.
+/// A certificate and its private key, in PEM format.
 #[derive(Debug, Clone)]
 pub struct Pair {
     /// The certificate.
@@ -17,7 +17,7 @@ pub struct Pair {
     pub key: Secret,
 }
 
-/// The part of a certificate's name that says what its holder is.
+/// The organizational unit in a certificate's subject, which states the kind of owner.
 const UNIT_NODE: &str = "node";
 const UNIT_CLIENT: &str = "client";
 
@@ -29,7 +29,7 @@ fn named(common: &str, unit: &str) -> DistinguishedName {
     name
 }
 
-/// Makes the authority of a new cluster.
+/// Creates the CA of a new cluster.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
@@ -43,7 +43,7 @@ pub fn found(cluster: &ClusterName) -> Result<Pair, TlsError> {
     Ok(Pair { certificate: certificate.pem(), key: Secret::new(key.serialize_pem()) })
 }
 
-/// A new key.
+/// Generates a private key.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
@@ -51,7 +51,7 @@ pub fn new_key() -> Result<Secret, TlsError> {
     Ok(Secret::new(KeyPair::generate()?.serialize_pem()))
 }
 
-/// A certificate that the holder of `key` made for itself: what a node shows before it is a member.
+/// Creates a self-signed certificate for `key`. A node presents it until it becomes a member.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
@@ -62,7 +62,7 @@ pub fn self_signed(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
     Ok(params.self_signed(&key)?.pem())
 }
 
-/// A new key, with a certificate that its holder made for itself.
+/// Generates a key and a self-signed certificate.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
@@ -71,7 +71,7 @@ pub fn stranger(node: &NodeName) -> Result<Pair, TlsError> {
     Ok(Pair { certificate: self_signed(&key, node)?, key })
 }
 
-/// A certificate request, PEM.
+/// Creates a certificate signing request in PEM format.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
@@ -82,12 +82,12 @@ pub fn request(key: &Secret, node: &NodeName) -> Result<String, TlsError> {
     Ok(params.serialize_request(&key)?.pem()?)
 }
 
-/// A request whose signature was checked. Of its contents only the public key counts: the name and
-/// the uses of a certificate are the authority's to choose.
+/// A certificate signing request whose signature has been verified. Only its public key is used: the CA chooses the
+/// names and key usages of the certificate.
 pub struct Request(CertificateSigningRequestParams);
 
 impl Request {
-    /// Reads a request and checks its signature.
+    /// Parses a request and verifies its signature.
     ///
     /// # Errors
     /// [`TlsError::Certificate`].
@@ -102,12 +102,12 @@ impl Request {
     }
 }
 
-/// Makes a node's certificate. That of a witness carries its name for this cluster too.
+/// Issues a node certificate. The certificate of a witness also contains its server name for this cluster.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
 pub fn issue_node(
-    authority: &Pair,
+    ca: &Pair,
     node: &NodeName,
     request: &Request,
     witness_of: Option<ClusterId>,
@@ -118,27 +118,27 @@ pub fn issue_node(
     params.distinguished_name = named(node.as_str(), UNIT_NODE);
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    sign(authority, params, &request.0.public_key)
+    sign(ca, params, &request.0.public_key)
 }
 
-/// Makes a client's certificate with a key of its own.
+/// Generates a key and issues a client certificate for it.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
-pub fn issue_client(authority: &Pair, name: &CredentialName) -> Result<Pair, TlsError> {
+pub fn issue_client(ca: &Pair, name: &CredentialName) -> Result<Pair, TlsError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = named(name.as_str(), UNIT_CLIENT);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    Ok(Pair { certificate: sign(authority, params, &key)?, key: Secret::new(key.serialize_pem()) })
+    Ok(Pair { certificate: sign(ca, params, &key)?, key: Secret::new(key.serialize_pem()) })
 }
 
-/// Makes a certificate for browsers with these DNS names and addresses, good from a day before `now` for 365 days.
+/// Issues a console certificate for these DNS names and addresses, valid for 365 days from one day before `now`.
 ///
 /// # Errors
 /// [`TlsError::Certificate`].
 pub fn issue_console(
-    authority: &Pair,
+    ca: &Pair,
     node: &NodeName,
     names: Vec<String>,
     now: model::Timestamp,
@@ -150,18 +150,18 @@ pub fn issue_console(
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now.unix_ms() / 1000) - DAY;
     params.not_after = params.not_before + DAY * 365;
-    Ok(Pair { certificate: sign(authority, params, &key)?, key: Secret::new(key.serialize_pem()) })
+    Ok(Pair { certificate: sign(ca, params, &key)?, key: Secret::new(key.serialize_pem()) })
 }
 
 fn sign(
-    authority: &Pair,
+    ca: &Pair,
     mut params: CertificateParams,
     public_key: &impl PublicKeyData,
 ) -> Result<String, TlsError> {
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
-    let ca_key = KeyPair::from_pem(authority.key.expose_secret())?;
-    let issuer = Issuer::from_ca_cert_pem(&authority.certificate, ca_key)?;
+    let ca_key = KeyPair::from_pem(ca.key.expose_secret())?;
+    let issuer = Issuer::from_ca_cert_pem(&ca.certificate, ca_key)?;
     Ok(params.signed_by(public_key, &issuer)?.pem())
 }

@@ -14,14 +14,14 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// How a member connects to a member.
+/// Creates the client configuration with which a member connects to other members.
 ///
 /// # Errors
-/// [`TlsError`].
+/// Fails if the certificate, key or CA certificate is invalid.
 pub fn member(certificate_pem: &str, key: &Secret, ca_pem: &str) -> Result<Arc<ClientConfig>, TlsError> {
-    let authority = certificate(ca_pem)?;
+    let ca_certificate = certificate(ca_pem)?;
     let mut roots = RootCertStore::empty();
-    roots.add(authority.clone())?;
+    roots.add(ca_certificate.clone())?;
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_root_certificates(roots)
@@ -29,10 +29,10 @@ pub fn member(certificate_pem: &str, key: &Secret, ca_pem: &str) -> Result<Arc<C
     Ok(finish(config))
 }
 
-/// How a server is met that can only be recognised by a pin.
+/// Creates the client configuration for a server that can only be authenticated by a pin.
 ///
 /// # Errors
-/// [`TlsError`].
+/// Fails if rustls rejects the configuration.
 pub fn pinned(pin: Pin) -> Result<Arc<ClientConfig>, TlsError> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
@@ -48,17 +48,17 @@ fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// Connects to the server that has a certificate for `name`, within `limit` for all of it. Where `from` is given, the connection leaves from that
-/// address, and so through that network.
+/// Connects to a server that has a certificate for `name`. `timeout` covers both the TCP and the TLS handshake. If
+/// `from` is given, it is used as the source address, which selects the network.
 ///
 /// # Errors
-/// Those of the network and of the handshake; a time-out is [`io::ErrorKind::TimedOut`].
+/// Returns network and handshake errors. A timeout is reported as [`io::ErrorKind::TimedOut`].
 pub async fn open(
     config: Arc<ClientConfig>,
     endpoint: Endpoint,
     name: &str,
     from: Option<std::net::IpAddr>,
-    limit: Duration,
+    timeout: Duration,
 ) -> io::Result<TlsStream<TcpStream>> {
     let connect = async {
         let socket = match endpoint.0 {
@@ -73,12 +73,12 @@ pub async fn open(
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
         TlsConnector::from(config).connect(name, stream).await
     };
-    tokio::time::timeout(limit, connect)
+    tokio::time::timeout(timeout, connect)
         .await
-        .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")))
+        .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "connection timed out")))
 }
 
-/// The certificate that the server showed.
+/// Returns the certificate that the server presented.
 #[must_use]
 pub fn shown(stream: &TlsStream<TcpStream>) -> Option<CertificateDer<'static>> {
     stream.get_ref().1.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())

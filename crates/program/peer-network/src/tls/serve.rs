@@ -9,20 +9,20 @@ use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
 use std::sync::Arc;
 
-/// A member's listener: shows its certificate and the authority's (so that a joining node can
-/// recognise the pin), and asks the client for a certificate without insisting on one. Who shows
-/// none is nobody, and is told so by the routes that need somebody.
+/// Creates the server configuration of a member. It presents the node certificate and the CA certificate, so that a
+/// joining node can verify the pin. A client certificate is requested but optional; the routes reject unauthenticated
+/// clients where necessary.
 ///
 /// # Errors
-/// [`TlsError`].
+/// Fails if the certificate, key or CA certificate is invalid, or if the key does not match the certificate.
 pub fn member(certificate_pem: &str, key: &Secret, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
     with_chain(vec![certificate(certificate_pem)?, certificate(ca_pem)?], key.expose_secret(), ca_pem)
 }
 
-/// A member's listener for browsers: shows the chain and uses the key that `pem` holds.
+/// Creates a member's server configuration for browsers, with the certificate chain and the key in `pem`.
 ///
 /// # Errors
-/// [`TlsError`].
+/// Fails if the chain, key or CA certificate is invalid, or if the key does not match the certificate.
 pub fn console(pem: &str, ca_pem: &str) -> Result<Arc<ServerConfig>, TlsError> {
     with_chain(CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?, pem, ca_pem)
 }
@@ -44,10 +44,10 @@ fn with_chain(
     Ok(finish(config))
 }
 
-/// The listener of a node that is no member: it proves which key it holds, and no more.
+/// Creates the server configuration of a node that is not a member. It only proves possession of the key.
 ///
 /// # Errors
-/// [`TlsError`].
+/// Fails if the certificate or key is invalid, or if they do not match.
 pub fn stranger(certificate_pem: &str, key: &Secret) -> Result<Arc<ServerConfig>, TlsError> {
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
@@ -58,8 +58,8 @@ pub fn stranger(certificate_pem: &str, key: &Secret) -> Result<Arc<ServerConfig>
 
 fn finish(mut config: ServerConfig) -> Arc<ServerConfig> {
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    // Resumption would save a round trip on connections that live for months, and a resumed
-    // session would outlive the certificate it was made with.
+    // Session resumption is disabled: it would save one round trip on connections that last for months, and a resumed
+    // session would outlive the certificate with which it was established.
     config.send_tls13_tickets = 0;
     Arc::new(config)
 }

@@ -1,4 +1,4 @@
-//! Recognising a server before its cluster's authority is known, or before it is a member.
+//! Authenticates a server by a pin, when the cluster CA is not known yet or the server is not a member yet.
 
 use super::{SERVER_NAME, provider, sha256};
 use rustls::client::WebPkiServerVerifier;
@@ -9,27 +9,26 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
 use std::sync::Arc;
 
-/// By what a server is recognised.
+/// The value by which a server is authenticated.
 #[derive(Debug, Clone)]
 pub enum Pin {
-    /// It shows an authority whose certificate has this SHA-256, and a certificate made by it.
+    /// The server presents a CA certificate with this SHA-256, and a certificate issued by that CA.
     Authority([u8; 32]),
-    /// It holds the private key to this public one (`SubjectPublicKeyInfo`, DER).
+    /// The server holds the private key for this public key (`SubjectPublicKeyInfo`, DER).
     PublicKey(Vec<u8>),
 }
 
-/// The server is a node of another cluster, or no node at all.
+/// The server belongs to another cluster, or is not a Steadfast node.
 #[derive(Debug, thiserror::Error)]
-#[error("the server does not belong to the cluster that this token was made by")]
+#[error("the server does not belong to the cluster that issued this token")]
 pub struct ForeignCluster;
 
-/// The server holds another key.
+/// The server's key does not match the pinned public key.
 #[derive(Debug, thiserror::Error)]
-#[error("what answers there holds another key than the node that asks to join")]
+#[error("the server at that address does not hold the key of the joining node")]
 pub struct ForeignKey;
 
-/// Why a pinned server was not accepted, where that was for its pin. rustls keeps the reason, and
-/// shows it as the name of a type.
+/// Extracts the pin verification error from a handshake error. rustls keeps the error, but displays only its type name.
 fn own_reason(error: &std::io::Error) -> Option<&(dyn std::error::Error + Send + Sync + 'static)> {
     match error.get_ref()?.downcast_ref::<Error>()? {
         Error::InvalidCertificate(CertificateError::Other(OtherError(reason))) => Some(&**reason),
@@ -37,13 +36,13 @@ fn own_reason(error: &std::io::Error) -> Option<&(dyn std::error::Error + Send +
     }
 }
 
-/// Whether a server was not accepted because it is of another cluster.
+/// Returns whether a server was rejected because it belongs to another cluster.
 #[must_use]
 pub fn is_foreign_cluster(error: &std::io::Error) -> bool {
     own_reason(error).is_some_and(|reason| reason.is::<ForeignCluster>())
 }
 
-/// The problem of a connection, in words for people.
+/// Formats a connection error for display.
 #[must_use]
 pub fn in_words(error: &std::io::Error) -> String {
     own_reason(error).map_or_else(|| error.to_string(), ToString::to_string)
@@ -57,7 +56,7 @@ pub struct PinVerifier {
 }
 
 impl PinVerifier {
-    /// Recognises servers by `pin`.
+    /// Creates a verifier for `pin`.
     #[must_use]
     pub fn new(pin: Pin) -> Self {
         Self { pin, provider: provider() }
@@ -79,17 +78,17 @@ impl ServerCertVerifier for PinVerifier {
     ) -> Result<ServerCertVerified, Error> {
         match &self.pin {
             Pin::PublicKey(expected) => {
-                let shown = ParsedCertificate::try_from(end_entity)?;
-                if shown.subject_public_key_info().as_ref() != expected.as_slice() {
+                let presented = ParsedCertificate::try_from(end_entity)?;
+                if presented.subject_public_key_info().as_ref() != expected.as_slice() {
                     return Err(refused(ForeignKey));
                 }
                 Ok(ServerCertVerified::assertion())
             }
             Pin::Authority(pin) => {
                 let pinned = intermediates.iter().find(|certificate| sha256(certificate) == *pin);
-                let authority = pinned.ok_or_else(|| refused(ForeignCluster))?;
+                let ca_certificate = pinned.ok_or_else(|| refused(ForeignCluster))?;
                 let mut roots = RootCertStore::empty();
-                roots.add(authority.clone().into_owned())?;
+                roots.add(ca_certificate.clone().into_owned())?;
                 let name = ServerName::try_from(SERVER_NAME).map_err(|_| refused(ForeignCluster))?;
                 WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
                     .build()
