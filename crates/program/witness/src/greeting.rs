@@ -1,4 +1,4 @@
-//! Greets the nodes of a cluster: says which life of this witness votes, and hears whom it votes for.
+//! Sends hello requests to the nodes of a cluster, to announce this witness's incarnation and fetch the member list.
 
 use crate::seat::{Seat, Welcome};
 use api::ProblemKind;
@@ -11,73 +11,73 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a node may take to answer.
+/// The timeout of a request to a node.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Between two rounds while nobody has welcomed this witness.
+/// The interval between rounds while no node has accepted this witness.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Between two rounds afterwards: members come and move, and nodes that restart forget who greeted them.
+/// The interval between rounds after that. Members join and move, and a restarted node forgets earlier hello requests.
 const CALM: Duration = Duration::from_secs(5);
 
-/// Greets all nodes, for ever.
-pub(crate) async fn greet(seat: Arc<Seat>) {
+/// Sends hello requests to all nodes periodically. Never returns.
+pub(crate) async fn greet(membership: Arc<Seat>) {
     loop {
-        let mut said = None;
-        for node in seat.book.members().into_iter().filter(|member| !member.witness) {
-            match greet_one(&seat, node.id).await {
+        let mut outcome = None;
+        for node in membership.book.members().into_iter().filter(|member| !member.witness) {
+            match greet_one(&membership, node.id).await {
                 Some(refused @ Welcome::Refused(_)) => {
-                    said = Some(refused);
+                    outcome = Some(refused);
                     break;
                 }
-                Some(welcome) => said = Some(welcome),
+                Some(acceptance) => outcome = Some(acceptance),
                 None => {}
             }
         }
-        let calm = said == Some(Welcome::Given);
-        if let Some(said) = said {
-            seat.set_welcome(said);
+        let is_accepted = outcome == Some(Welcome::Given);
+        if let Some(outcome) = outcome {
+            membership.set_welcome(outcome);
         }
         tokio::select! {
-            () = tokio::time::sleep(if calm { CALM } else { AGAIN }) => {}
-            () = seat.greeting_wanted.notified() => {}
+            () = tokio::time::sleep(if is_accepted { CALM } else { AGAIN }) => {}
+            () = membership.greeting_wanted.notified() => {}
         }
     }
 }
 
-/// The node's answer; nothing if it does not know yet, or is not there.
-async fn greet_one(seat: &Seat, node: NodeId) -> Option<Welcome> {
-    let endpoints = seat.witness.upgrade()?.config.endpoints.clone();
+/// Sends a hello request to one node. Returns `None` if the node is unreachable or has not decided yet.
+async fn greet_one(membership: &Seat, node: NodeId) -> Option<Welcome> {
+    let endpoints = membership.witness.upgrade()?.config.endpoints.clone();
     let hello = Hello {
-        node: seat.id(),
-        incarnation: seat.incarnation(),
-        history: seat.lives.clone(),
+        node: membership.id(),
+        incarnation: membership.incarnation(),
+        history: membership.lives.clone(),
         endpoints,
         protocol: PROTOCOL,
         software: SoftwareVersion::current(),
     };
-    match call::<HelloAnswer>(seat, node, paths::HELLO, &hello).await {
+    match call::<HelloAnswer>(membership, node, paths::HELLO, &hello).await {
         Ok(HelloAnswer::Welcome { .. }) => {
-            if let Ok(briefing) = call::<WitnessBriefing>(seat, node, paths::WITNESS, &()).await {
-                seat.take_briefing(briefing);
+            if let Ok(briefing) = call::<WitnessBriefing>(membership, node, paths::WITNESS, &()).await {
+                membership.take_briefing(briefing);
             }
             Some(Welcome::Given)
         }
         Ok(HelloAnswer::Contested) => None,
         Ok(HelloAnswer::Stale) => Some(Welcome::Refused(
-            "its data directory is an older copy: it was restored from a backup, or cloned. On a node of the cluster: \
-             `steadfast node evict` it; then let it join again"
+            "its data directory is outdated, because it was restored from a backup or cloned. Run \
+             `steadfast node evict` for this witness on a cluster node, then join the witness again"
                 .to_owned(),
         )),
         Ok(HelloAnswer::Duplicate { seen_at, .. }) => {
-            Some(Welcome::Refused(format!("another process with its identity is alive, last heard {seen_at}")))
+            Some(Welcome::Refused(format!("another process with the same identity is running (last seen {seen_at})")))
         }
         Ok(HelloAnswer::Incompatible { protocol, software }) => Some(Welcome::Refused(format!(
-            "the cluster runs Steadfast {software}, which speaks protocol {protocol}, and this one speaks {PROTOCOL}"
+            "the cluster runs Steadfast {software} with protocol {protocol}, but this witness supports {PROTOCOL}"
         ))),
         Err(CallError::Refused(problem)) if problem.kind == ProblemKind::Evicted => Some(Welcome::Refused(
-            "it was evicted. To use it again, on a node: `steadfast token create --witness`; then here: \
-             `steadfast join ADDRESS --token -`"
+            "it was evicted. To rejoin, run `steadfast token create --witness` on a node, then \
+             `steadfast join ADDRESS --token -` on the witness"
                 .to_owned(),
         )),
         Err(_) => None,
@@ -85,14 +85,14 @@ async fn greet_one(seat: &Seat, node: NodeId) -> Option<Welcome> {
 }
 
 async fn call<T: DeserializeOwned>(
-    seat: &Seat,
+    membership: &Seat,
     to: NodeId,
     path: &str,
     body: &impl Serialize,
 ) -> Result<T, CallError> {
-    let unreadable = |error: serde_json::Error| CallError::NoAnswer(format!("not understood: {error}"));
-    let member = seat.book.member(to).ok_or(CallError::NoAddress)?;
+    let unreadable = |error: serde_json::Error| CallError::NoAnswer(format!("invalid message: {error}"));
+    let member = membership.book.member(to).ok_or(CallError::NoAddress)?;
     let body = serde_json::to_vec(body).map_err(unreadable)?;
-    let answer = seat.links.call(&member, |_| true, path, body.into(), LIMIT).await?;
-    serde_json::from_slice(&answer).map_err(unreadable)
+    let response = membership.links.call(&member, |_| true, path, body.into(), LIMIT).await?;
+    serde_json::from_slice(&response).map_err(unreadable)
 }

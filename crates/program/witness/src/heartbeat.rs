@@ -1,4 +1,4 @@
-//! Heartbeats: by them the nodes know that the witness is there.
+//! Sends and receives the witness's heartbeats, from which the nodes know that it is up.
 
 use crate::Witness;
 use crate::seat::{Seat, Welcome};
@@ -10,57 +10,57 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use tokio::net::UdpSocket;
 
-/// Sends heartbeats to every node on every network, for ever.
-pub(crate) async fn send(seat: Arc<Seat>) {
+/// Sends heartbeats to every node on every network. Never returns.
+pub(crate) async fn send(membership: Arc<Seat>) {
     let mut sequence = 0_u64;
     loop {
-        clock::beat(seat.timers().heartbeat).await;
+        clock::beat(membership.timers().heartbeat).await;
         sequence += 1;
-        let votes = seat.engine().is_some_and(|engine| !engine.has_stopped());
-        // With a full disk it votes for as long as it can, but the nodes must not count on it.
-        if votes && seat.welcome() == Welcome::Given && !disk_space::is_full(seat.dir.path()) {
-            send_one(&seat, sequence);
+        let votes = membership.engine().is_some_and(|engine| !engine.has_stopped());
+        // With a full disk, the witness votes for as long as it can, but the nodes must not rely on it.
+        if votes && membership.welcome() == Welcome::Given && !disk_space::is_full(membership.dir.path()) {
+            send_one(&membership, sequence);
         }
     }
 }
 
-fn send_one(seat: &Seat, sequence: u64) {
-    let Some(witness) = seat.witness.upgrade() else { return };
+fn send_one(membership: &Seat, sequence: u64) {
+    let Some(witness) = membership.witness.upgrade() else { return };
     let own_ips: Vec<IpAddr> = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
     for (network, (own, socket)) in own_ips.iter().zip(&witness.sockets).enumerate() {
         let Some(socket) = socket.lock().unwrap_or_else(PoisonError::into_inner).clone() else { continue };
         let beat = Heartbeat {
-            node: seat.id(),
-            incarnation: seat.incarnation(),
+            node: membership.id(),
+            incarnation: membership.incarnation(),
             network: u8::try_from(network).unwrap_or(u8::MAX),
             sequence,
             clock: clock::wall(),
             boot: clock::moment(),
         };
-        let sealed = datagram::seal(&seat.heartbeat_key, &beat);
-        let endpoints = seat.book.members().into_iter().filter(|member| !member.witness);
+        let sealed = datagram::seal(&membership.heartbeat_key, &beat);
+        let endpoints = membership.book.members().into_iter().filter(|member| !member.witness);
         for endpoint in endpoints.flat_map(|member| member.endpoints) {
             if same_network(&own_ips, endpoint.0.ip()) == Some(*own) {
-                // A datagram that cannot be sent is a datagram lost; its absence is what tells.
+                // A send error is equivalent to a lost datagram: the receiver detects the missing heartbeat.
                 let _ = socket.try_send_to(&sealed, endpoint.0);
             }
         }
     }
 }
 
-/// Hears heartbeats on one socket until it fails. They tell which life of a node is alive.
+/// Receives heartbeats on one socket until it fails. They show which incarnation of each node is running.
 pub(crate) async fn listen(witness: &Witness, socket: &UdpSocket) -> std::io::Error {
     let mut buffer = [0; SEALED_LEN + 1];
     loop {
         let length = match socket.recv_from(&mut buffer).await {
             Ok((length, _)) => length,
-            // An earlier datagram met a closed port.
+            // An earlier datagram was sent to a closed port.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => continue,
             Err(error) => return error,
         };
-        for seat in witness.all_seats() {
-            if let Ok(beat) = datagram::open(&seat.heartbeat_key, &buffer[..length]) {
-                seat.incarnations().heard(clock::moment(), beat.node, beat.incarnation);
+        for membership in witness.all_seats() {
+            if let Ok(beat) = datagram::open(&membership.heartbeat_key, &buffer[..length]) {
+                membership.incarnations().heard(clock::moment(), beat.node, beat.incarnation);
                 break;
             }
         }

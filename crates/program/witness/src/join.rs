@@ -18,16 +18,16 @@ use std::time::Duration;
 use store::engine::{IfMissing, open_file};
 use tokio::time::Instant;
 
-/// How long the cluster may take to make the witness a full member.
+/// The time allowed for the cluster to make the witness a full member.
 const COMPLETE: Duration = Duration::from_secs(60);
 
-/// How long a vote is waited for in a cluster of more than two nodes, which gives none before protocol 3.
+/// How long to wait for promotion to voter in a cluster of more than two nodes, which never happens before protocol 3.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Witnesses exist since protocol 2. A witness can join a cluster that has not been upgraded to the newest protocol.
 const WITNESS_PROTOCOL: ProtocolRange = ProtocolRange { min: 2, ..PROTOCOL };
 
-/// Joins the cluster of the node at the given address; returns when the witness has the cluster's log.
+/// Joins the cluster of the node at the given address. Returns when the witness has received the Raft log.
 pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Result<JoinDone, Problem> {
     let _one_at_a_time = witness.joining.lock().await;
     let invalid = |error: &dyn std::fmt::Display| Problem::new(ProblemKind::BadRequest, error.to_string());
@@ -42,67 +42,68 @@ pub(crate) async fn join(witness: &Arc<Witness>, command: &JoinCommand) -> Resul
         node: name.clone(),
         endpoints: witness.config.endpoints.clone(),
         certificate_request: authority::request(key, name)
-            .map_err(|error| internal("the certificate request cannot be made", &error))?,
+            .map_err(|error| internal("could not create the certificate signing request", &error))?,
         protocol: WITNESS_PROTOCOL,
         software: SoftwareVersion::current(),
         witness: true,
     };
-    let answer =
+    let response =
         admission::request(address, &token, &request).await.map_err(|error| refusal(error, address))?;
     let identity =
-        admission::identity(name, key, &token, &answer).map_err(|error| refusal(error, address))?;
-    let seat = take_seat(witness, identity).await?;
-    let voter = wait_for_log(&seat).await?;
-    let (cluster, node) = (answer.cluster_name.to_string(), name.to_string());
-    Ok(JoinDone { cluster, node, voter, warnings: answer.warnings })
+        admission::identity(name, key, &token, &response).map_err(|error| refusal(error, address))?;
+    let membership = take_seat(witness, identity).await?;
+    let voter = wait_for_log(&membership).await?;
+    let (cluster, node) = (response.cluster_name.to_string(), name.to_string());
+    Ok(JoinDone { cluster, node, voter, warnings: response.warnings })
 }
 
-/// Makes the folder of a new seat. A former one in the same cluster is set aside.
+/// Creates the directory of a new membership and starts it. The files of an earlier membership in the same cluster are
+/// moved aside.
 async fn take_seat(witness: &Arc<Witness>, identity: Identity) -> Result<Arc<Seat>, Problem> {
     let former = witness.seats().remove(&identity.cluster);
     if let Some(former) = former {
         former.leave().await;
         while Arc::strong_count(&former) > 1 {
-            // Its tasks end at their next wait; the folder is locked until then.
+            // The aborted tasks exit at their next await point. The directory stays locked until then.
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    let failed = |error: &dyn std::fmt::Display| internal("the witness's folder cannot be made", error);
+    let failed = |error: &dyn std::fmt::Display| internal("could not set up the witness directory", error);
     let dir = DataDir::take(&witness.dir.path().join(identity.cluster.to_string()))
         .map_err(|error| failed(&error))?;
     let aside = dir.set_aside(&clock::wall().unix_ms().to_string()).map_err(|error| failed(&error))?;
-    // Empty unless there was something; a folder that is not empty stays.
+    // The backup directory is empty unless there were earlier files. `remove_dir` keeps it if it is not empty.
     let _ = std::fs::remove_dir(&aside);
     open_file(&dir.database(), identity.node, IfMissing::Create).map_err(|error| failed(&error))?;
     identity::store(&dir, &identity).map_err(|error| failed(&error))?;
     Seat::take(witness, dir, identity).map_err(|error| failed(&error))
 }
 
-/// Waits until the leader has sent its log. Returns whether this witness votes by then.
-async fn wait_for_log(seat: &Seat) -> Result<bool, Problem> {
+/// Waits until the leader has replicated its log. Returns whether this witness is a voter by then.
+async fn wait_for_log(membership: &Seat) -> Result<bool, Problem> {
     let until = Instant::now() + COMPLETE;
     let mut has_log_since = None;
     while Instant::now() < until {
-        if let Welcome::Refused(why) = seat.welcome() {
+        if let Welcome::Refused(why) = membership.welcome() {
             return Err(Problem::new(ProblemKind::Conflict, why));
         }
-        let standing = seat.engine().map(|engine| engine.standing());
-        if let Some(standing) = standing.filter(|it| it.leader.is_some() && it.applied.is_some()) {
-            let votes = standing.voters.contains(&seat.id());
-            // A vote is given a moment after the log has arrived.
-            let nodes = seat.book.members().iter().filter(|member| !member.witness).count();
+        let standing = membership.engine().map(|engine| engine.standing());
+        if let Some(standing) = standing.filter(|status| status.leader.is_some() && status.applied.is_some()) {
+            let votes = standing.voters.contains(&membership.id());
+            // Promotion to voter follows shortly after the log has arrived.
+            let nodes = membership.book.members().iter().filter(|member| !member.witness).count();
             let may_get_vote = nodes.is_multiple_of(2) || nodes > MOST_VOTERS;
             let waited = has_log_since.get_or_insert_with(Instant::now).elapsed();
             let is_waiting = nodes == 2 || (may_get_vote && waited < VOTE_TIMEOUT);
-            if votes || (standing.learners.contains(&seat.id()) && !is_waiting) {
+            if votes || (standing.learners.contains(&membership.id()) && !is_waiting) {
                 return Ok(votes);
             }
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let text = format!(
-        "this witness was admitted, and is not a full member yet: it {}; it goes on trying",
-        seat.describe()
+        "this witness was admitted but is not a full member yet: it {}; the join continues in the background",
+        membership.describe()
     );
     Err(Problem::new(ProblemKind::Unavailable, text).next("steadfast status"))
 }

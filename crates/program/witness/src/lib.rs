@@ -1,14 +1,16 @@
-//! The witness: a voter for clusters of two nodes, in a process of its own.
+//! The witness: a separate process that provides the third vote for two-node clusters.
 //!
 //! ```text
-//!   local socket: join, status --> Witness --> Seat, one for each cluster: engine, greetings, heartbeats
-//!   TLS, each network -----------------^       (the server name says which cluster is meant)
+//!   local socket: join, status --> Witness --> ClusterMembership, one per cluster: Raft engine, hello, heartbeats
+//!   TLS, each network -----------------^       (the TLS server name selects the cluster)
 //! ```
 //!
-//! It votes and stores the cluster's log, which it cannot read (`store::engine`, `sealing.rs`). It runs nothing, needs no
-//! rights, and leads only for as long as it takes to bring a node up to date and hand over.
+//! The witness votes and stores the Raft log, which it cannot decrypt (`store::engine`, `sealing.rs`). It runs no
+//! resources and needs no privileges. It is the leader only for as long as it takes to bring a node up to date and
+//! transfer leadership.
 //!
-//! Its file is the same as a node's. What it finds out it writes to its log; the nodes raise the events about it.
+//! It uses the same configuration file format as a node. It writes only to its own log; the nodes raise the events
+//! about it.
 
 mod engine;
 mod greeting;
@@ -32,7 +34,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::net::UdpSocket;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The reasons for which the witness does not start.
+/// A startup failure.
 #[derive(Debug, thiserror::Error)]
 enum StartError {
     #[error(transparent)]
@@ -40,31 +42,32 @@ enum StartError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     #[error(
-        "{} is the data directory of a node; a witness on the same machine needs a `data_dir`, `socket` and port of its own",
+        "{} is the data directory of a node; a witness on the same machine needs its own `data_dir`, `socket` and port",
         .0.display()
     )]
     OfNode(PathBuf),
-    #[error("cannot make a key: {0}")]
+    #[error("could not generate a TLS key: {0}")]
     Tls(#[from] TlsError),
-    #[error("cannot serve the local socket {}: {source}; check `socket` and its folder", path.display())]
+    #[error("could not listen on the local socket {}: {source}; check `socket` and its directory", path.display())]
     Socket { path: PathBuf, source: std::io::Error },
-    #[error("cannot start: {0}")]
+    #[error("could not start the witness: {0}")]
     Runtime(#[from] std::io::Error),
 }
 
-/// What the parts of the process share.
+/// The state that all tasks of the process share.
 pub(crate) struct Witness {
     config: Config,
     dir: DataDir,
-    /// The key that it joins with.
+    /// The key and self-signed certificate with which the witness joins clusters.
     stranger: authority::Pair,
-    /// What is shown to those who name no cluster: a member that admits it calls it back, to see that it has the key.
+    /// The TLS configuration for clients that name no cluster. During a join, the admitting member connects back to
+    /// verify that the witness holds the join key.
     for_strangers: Arc<ServerConfig>,
-    /// The clusters that it votes in.
+    /// The clusters that the witness is a member of.
     seats: Mutex<BTreeMap<ClusterId, Arc<Seat>>>,
-    /// One join at a time.
+    /// Serializes joins.
     joining: tokio::sync::Mutex<()>,
-    /// One for each network; empty while its address cannot be served.
+    /// The heartbeat socket of each network. `None` while the address cannot be bound.
     sockets: Vec<Mutex<Option<Arc<UdpSocket>>>>,
 }
 
@@ -74,11 +77,11 @@ impl Witness {
         if dir.identity().exists() {
             return Err(StartError::OfNode(dir.path().to_owned()));
         }
-        let stranger = authority::stranger(&config.node)?;
-        let for_strangers = tls::serve::stranger(&stranger.certificate, &stranger.key)?;
+        let join_identity = authority::stranger(&config.node)?;
+        let join_tls_config = tls::serve::stranger(&join_identity.certificate, &join_identity.key)?;
         let sockets = config.endpoints.iter().map(|_| Mutex::default()).collect();
-        let (seats, joining) = (Mutex::default(), tokio::sync::Mutex::default());
-        Ok(Arc::new(Self { config, dir, stranger, for_strangers, seats, joining, sockets }))
+        let (memberships, joining) = (Mutex::default(), tokio::sync::Mutex::default());
+        Ok(Arc::new(Self { config, dir, stranger: join_identity, for_strangers: join_tls_config, seats: memberships, joining, sockets }))
     }
 
     fn seats(&self) -> MutexGuard<'_, BTreeMap<ClusterId, Arc<Seat>>> {
@@ -89,35 +92,35 @@ impl Witness {
         self.seats().values().cloned().collect()
     }
 
-    /// Gives a seat up for good. Its files are kept aside, and it answers nobody from then on.
-    fn retire(&self, seat: &Arc<Seat>) -> std::io::Result<()> {
-        seat.dir.set_aside(&clock::wall().unix_ms().to_string())?;
-        self.seats().remove(&seat.identity.cluster);
-        let seat = seat.clone();
+    /// Leaves a cluster permanently. The files are moved aside, and no further requests from that cluster are served.
+    fn retire(&self, membership: &Arc<Seat>) -> std::io::Result<()> {
+        membership.dir.set_aside(&clock::wall().unix_ms().to_string())?;
+        self.seats().remove(&membership.identity.cluster);
+        let membership = membership.clone();
         tokio::spawn(async move {
-            // The answer goes out first.
+            // Allow time for the response to be sent.
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-            seat.leave().await;
+            membership.leave().await;
         });
         Ok(())
     }
 
-    /// Takes the seats that it had before. One that cannot be taken is reported, and the others are not kept waiting.
+    /// Restores the memberships in the data directory. One that fails is logged and does not block the others.
     fn take_seats(self: &Arc<Self>) -> Result<(), StartError> {
-        for folder in std::fs::read_dir(self.dir.path())? {
-            let path = folder?.path();
+        for entry in std::fs::read_dir(self.dir.path())? {
+            let path = entry?.path();
             if !path.join("identity.json").is_file() {
                 continue;
             }
-            let taken = DataDir::take(&path).map_err(|error| error.to_string()).and_then(|dir| {
+            let restored = DataDir::take(&path).map_err(|error| error.to_string()).and_then(|dir| {
                 let identity = identity::load(&dir).map_err(|error| error.to_string())?;
-                let identity = identity.ok_or_else(|| "its identity is gone".to_owned())?;
+                let identity = identity.ok_or_else(|| "the identity file is missing".to_owned())?;
                 Seat::take(self, dir, identity).map_err(|error| error.to_string())
             });
-            if let Err(error) = taken {
+            if let Err(error) = restored {
                 tracing::error!(
-                    "this witness does not vote in the cluster of {}: {error}; on a node of it: \
-                     `steadfast node evict {}` and `steadfast token create --witness`; then here: `steadfast join`",
+                    "this witness cannot vote in the cluster stored in {}: {error}; on a node of that cluster, run \
+                     `steadfast node evict {}` and `steadfast token create --witness`, then run `steadfast join` here",
                     path.display(),
                     self.config.node,
                 );
@@ -156,15 +159,15 @@ async fn serve(config: Config) -> Result<(), StartError> {
     for index in 0..witness.config.endpoints.len() {
         tokio::spawn(network::run(witness.clone(), index));
     }
-    tracing::info!("witness {} serves {} clusters", witness.config.node, witness.seats().len());
+    tracing::info!("witness {} started (clusters: {})", witness.config.node, witness.seats().len());
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
-    for seat in witness.all_seats() {
-        seat.leave().await;
+    for membership in witness.all_seats() {
+        membership.leave().await;
     }
     let _ = std::fs::remove_file(path);
     Ok(())

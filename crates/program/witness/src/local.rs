@@ -22,11 +22,11 @@ pub(crate) fn router(witness: Arc<Witness>) -> Router {
         .with_state(witness)
 }
 
-/// Only root and the witness's own user may ask.
+/// Rejects all callers except root and the witness's own user.
 fn may_ask(connection: &Connection) -> Result<(), Failed> {
     match connection {
         Connection::Local { uid } if *uid == 0 || *uid == rustix::process::geteuid().as_raw() => Ok(()),
-        _ => Err(Problem::new(ProblemKind::Forbidden, "only root and the witness's own user may do this")
+        _ => Err(Problem::new(ProblemKind::Forbidden, "only root and the witness's user may administer it")
             .next("sudo steadfast …")
             .into()),
     }
@@ -42,24 +42,24 @@ async fn join_cluster(
 }
 
 async fn not_here() -> Failed {
-    let text = "this is a witness: it votes, and knows nothing of nodes and groups";
-    Problem::new(ProblemKind::NotFound, text).next("ask a node of the cluster; here: steadfast status").into()
+    let text = "this is a witness, which only votes and has no information about nodes or groups";
+    Problem::new(ProblemKind::NotFound, text).next("run the command on a node; on the witness: steadfast status").into()
 }
 
-/// A witness's status: its part in each cluster, in a sentence.
+/// Returns the status of the witness, which describes its role in each cluster in one sentence.
 async fn status(
     State(witness): State<Arc<Witness>>,
     Extension(connection): Extension<Connection>,
 ) -> Answer<Status> {
     may_ask(&connection)?;
-    let seats = witness.all_seats();
-    let parts: Vec<String> = seats.iter().map(|seat| seat.describe()).collect();
+    let memberships = witness.all_seats();
+    let parts: Vec<String> = memberships.iter().map(|membership| membership.describe()).collect();
     let standing = match parts.is_empty() {
         true => Standing {
             phase: Phase::NoCluster,
-            text: "this witness belongs to no cluster yet".to_owned(),
+            text: "this witness is not a member of any cluster".to_owned(),
             next: Some(
-                "on a node: steadfast token create --witness; then here: steadfast join ADDRESS --token -"
+                "on a node: steadfast token create --witness; then on the witness: steadfast join ADDRESS --token -"
                     .to_owned(),
             ),
         },

@@ -1,4 +1,4 @@
-//! Serves one of the witness's addresses: TCP for the nodes, UDP for heartbeats.
+//! Listens on one of the witness's addresses: TCP for requests from nodes, UDP for heartbeats.
 
 use crate::seat::Seat;
 use crate::{Witness, heartbeat};
@@ -30,19 +30,19 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio_rustls::LazyConfigAcceptor;
 
-/// Between two attempts to serve an address.
+/// The delay between attempts to bind an address.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// How long a client may take for its TLS handshake.
+/// The time allowed for a client's TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(3);
 
-/// Connections at the same time. Each node has a few, and there are a few nodes in each cluster.
+/// The maximum number of concurrent connections. Each node opens a few, and each cluster has a few nodes.
 const MOST_CONNECTIONS: usize = 512;
 
-/// Serves the address in place `index` of its endpoints, for ever.
+/// Serves the witness's endpoint at `index`. Never returns.
 pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
     let endpoint = witness.config.endpoints[index];
-    let mut told = String::new();
+    let mut last_reported = String::new();
     let router = Router::new()
         .route(RAFT, post(raft))
         .route(HELLO, post(hello))
@@ -65,26 +65,26 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         };
         *witness.sockets[index].lock().unwrap_or_else(PoisonError::into_inner) = None;
         let problem = problem.to_string();
-        if told != problem {
-            tracing::error!("{endpoint} cannot be served: {problem}; it is tried again every second");
-            told = problem;
+        if last_reported != problem {
+            tracing::error!("could not listen on {endpoint}: {problem}; retrying every second");
+            last_reported = problem;
         }
         tokio::time::sleep(AGAIN).await;
     }
 }
 
 async fn accept(witness: &Arc<Witness>, router: &Router<Arc<Seat>>, listener: &TcpListener) -> io::Error {
-    let places = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+    let slots = Arc::new(Semaphore::new(MOST_CONNECTIONS));
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
             Err(error) => return error,
         };
-        let Ok(place) = places.clone().try_acquire_owned() else { continue };
+        let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
         let (witness, router) = (witness.clone(), router.clone());
         tokio::spawn(async move {
-            let _place = place;
+            let _slot = slot;
             connection(&witness, router, stream).await;
         });
     }
@@ -92,16 +92,16 @@ async fn accept(witness: &Arc<Witness>, router: &Router<Arc<Seat>>, listener: &T
 
 async fn connection(witness: &Witness, router: Router<Arc<Seat>>, stream: TcpStream) {
     let _ = stream.set_nodelay(true);
-    let Ok(Some((seat, stream))) = tokio::time::timeout(HANDSHAKE, handshake(witness, stream)).await else {
+    let Ok(Some((membership, stream))) = tokio::time::timeout(HANDSHAKE, handshake(witness, stream)).await else {
         return;
     };
-    let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
-    let Holder::Member(node, _) = shown.map_or(Holder::Unknown, |shown| seat.book.holder(&shown)) else {
-        // It may have joined a moment ago: the nodes that are known introduce it.
-        seat.greeting_wanted.notify_one();
+    let fingerprint = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(tls::fingerprint);
+    let Holder::Member(node, _) = fingerprint.map_or(Holder::Unknown, |fingerprint| membership.book.holder(&fingerprint)) else {
+        // The client may have joined recently. The next hello round fetches the member list from the known nodes.
+        membership.greeting_wanted.notify_one();
         return;
     };
-    let routes = TowerToHyperService::new(router.with_state::<()>(seat.clone()));
+    let routes = TowerToHyperService::new(router.with_state::<()>(membership.clone()));
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(node);
         routes.call(request)
@@ -110,81 +110,81 @@ async fn connection(witness: &Witness, router: Router<Arc<Seat>>, stream: TcpStr
     server.timer(TokioTimer::new()).header_read_timeout(None);
     tokio::select! {
         served = server.serve_connection(TokioIo::new(stream), service) => if let Err(error) = served {
-            tracing::debug!(%error, "a connection ended");
+            tracing::debug!(%error, "connection closed with an error");
         },
-        () = seat.left.notified() => {}
+        () = membership.left.notified() => {}
     }
 }
 
-/// Completes the handshake as the witness of the cluster that the client names. One that names none is shown the key with
-/// which the witness joins, and nothing else.
+/// Completes the TLS handshake for the cluster that the client names. A client that names no known cluster is presented
+/// with the join certificate and then disconnected.
 async fn handshake(
     witness: &Witness,
     stream: TcpStream,
 ) -> Option<(Arc<Seat>, tokio_rustls::server::TlsStream<TcpStream>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.ok()?;
     let name = start.client_hello().server_name().map(str::to_owned);
-    let seat =
-        witness.all_seats().into_iter().find(|seat| Some(tls::witness_name(seat.identity.cluster)) == name);
-    let Some(seat) = seat else {
+    let membership =
+        witness.all_seats().into_iter().find(|membership| Some(tls::witness_name(membership.identity.cluster)) == name);
+    let Some(membership) = membership else {
         let _ = start.into_stream(witness.for_strangers.clone()).await;
         return None;
     };
-    let stream = start.into_stream(seat.server.clone()).await.ok()?;
-    Some((seat, stream))
+    let stream = start.into_stream(membership.server.clone()).await.ok()?;
+    Some((membership, stream))
 }
 
-/// A message of the engine.
+/// Passes a Raft message to the engine.
 async fn raft(
-    State(seat): State<Arc<Seat>>,
+    State(membership): State<Arc<Seat>>,
     Extension(node): Extension<NodeId>,
     headers: axum::http::HeaderMap,
     message: Bytes,
 ) -> Result<Vec<u8>, Failed> {
     let unavailable = |why: &str| Problem::new(ProblemKind::Unavailable, why);
-    let life = headers.get(INCARNATION).and_then(|value| value.to_str().ok()?.parse::<Incarnation>().ok());
-    if !life.is_some_and(|life| seat.incarnations().heard(clock::moment(), node, life)) {
+    let incarnation = headers.get(INCARNATION).and_then(|value| value.to_str().ok()?.parse::<Incarnation>().ok());
+    if !incarnation.is_some_and(|incarnation| membership.incarnations().heard(clock::moment(), node, incarnation)) {
         return Err(Problem::new(
             ProblemKind::Conflict,
-            "another life of this node is listened to; say hello first",
+            "a different incarnation of the calling node is registered; send a hello request first",
         )
         .into());
     }
-    let engine = seat.engine().ok_or_else(|| unavailable("this witness does not vote yet"))?;
-    let answer = engine.handle(node, &message).await;
-    Ok(answer.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
+    let engine = membership.engine().ok_or_else(|| unavailable("this witness is not voting yet"))?;
+    let response = engine.handle(node, &message).await;
+    Ok(response.map_err(|error| Problem::new(ProblemKind::BadRequest, error.to_string()))?)
 }
 
-/// The cluster goes on without this witness. It forgets its seat for good, and keeps its files aside.
-async fn retire(State(seat): State<Arc<Seat>>, Extension(node): Extension<NodeId>) -> Answer<()> {
-    let by = seat.book.name(node);
-    let retired = seat.witness.upgrade().map(|witness| witness.retire(&seat));
+/// Handles the notice that the cluster continues without this witness: leaves permanently and moves the files aside.
+async fn retire(State(membership): State<Arc<Seat>>, Extension(node): Extension<NodeId>) -> Answer<()> {
+    let by = membership.book.name(node);
+    let retired = membership.witness.upgrade().map(|witness| witness.retire(&membership));
     match retired {
         Some(Ok(())) => {
             tracing::warn!(
-                "this witness has left {}: {by} was forced to go on alone",
-                seat.identity.cluster_name
+                "this witness has left cluster {} because quorum was forced on {by}",
+                membership.identity.cluster_name
             );
             Ok(Json(()))
         }
         Some(Err(error)) => Err(Problem::new(ProblemKind::Unavailable, error.to_string()).into()),
-        None => Err(Problem::new(ProblemKind::Unavailable, "this witness stops").into()),
+        None => Err(Problem::new(ProblemKind::Unavailable, "this witness is shutting down").into()),
     }
 }
 
-/// A node that has started.
+/// Handles the hello request with which a node announces its incarnation.
 async fn hello(
-    State(seat): State<Arc<Seat>>,
+    State(membership): State<Arc<Seat>>,
     Extension(node): Extension<NodeId>,
     Body(hello): Body<Hello>,
 ) -> Answer<HelloAnswer> {
     if hello.node != node {
-        return Err(Problem::new(ProblemKind::Forbidden, "a node says hello for itself only").into());
+        return Err(Problem::new(ProblemKind::Forbidden, "a node may only send its own hello request").into());
     }
-    let claim = seat.incarnations().claim(clock::moment(), node, hello.incarnation);
+    let claim = membership.incarnations().claim(clock::moment(), node, hello.incarnation);
     Ok(Json(match claim {
         Claim::Accepted => {
-            seat.book.serves_at(node, &hello.endpoints);
+            membership.book.serves_at(node, &hello.endpoints);
             HelloAnswer::Welcome { protocol: PROTOCOL, software: SoftwareVersion::current() }
         }
         Claim::Contested { .. } => HelloAnswer::Contested,

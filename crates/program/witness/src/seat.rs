@@ -1,4 +1,4 @@
-//! A seat: the witness's part in one cluster.
+//! The witness's membership in one cluster.
 
 use crate::{Witness, engine, greeting, heartbeat};
 use base64::Engine as _;
@@ -21,43 +21,44 @@ use store::engine::{Engine, Tokio};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-/// A leader that was not heard for so long leads no more, as far as people are told.
+/// The status no longer reports a leader that has been silent for this long.
 const LEADER_SILENCE: Duration = Duration::from_secs(2);
 
-/// The reasons for which a seat cannot be taken.
+/// The reason why a membership cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SeatError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("the key of its heartbeats is damaged")]
+    #[error("the heartbeat key is corrupt")]
     HeartbeatKey,
 }
 
-/// What the members said of this witness last.
+/// The latest response of the nodes to this witness's hello request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Welcome {
-    /// Nobody has answered in this life. Until somebody does, it does not vote: its folder may be an old copy.
+    /// No node has responded to this incarnation. The witness does not vote yet: its directory may be an old copy.
     Awaited,
-    /// It may vote.
+    /// The witness may vote.
     Given,
-    /// It may not.
+    /// The witness may not vote, for the given reason.
     Refused(String),
 }
 
-/// What changes.
+/// The mutable state that the witness learns from the nodes.
 struct Known {
     welcome: Welcome,
     revision: Revision,
     profile: Profile,
 }
 
-/// The part in one cluster.
+/// The witness's state and tasks for one cluster.
 pub(crate) struct Seat {
     pub(crate) witness: Weak<Witness>,
     pub(crate) dir: DataDir,
-    /// In memory, so that it tells an old copy of the folder from the newest.
+    /// The record of acknowledged log entries. It is kept in the in-memory runtime directory, so that an old copy of
+    /// the data directory can be detected.
     pub(crate) acknowledged: PathBuf,
     pub(crate) identity: Identity,
     pub(crate) lives: Vec<Incarnation>,
@@ -68,7 +69,7 @@ pub(crate) struct Seat {
     pub(crate) voter: Mutex<Voter>,
     pub(crate) incarnations: Mutex<Incarnations>,
     pub(crate) greeting_wanted: Notify,
-    /// Woken once, when it leaves: connections of its nodes end then.
+    /// Notified once, when the witness leaves the cluster. The connections from its nodes are then closed.
     pub(crate) left: Notify,
     known: Mutex<Known>,
     engine: Mutex<Option<Engine<Tokio>>>,
@@ -87,29 +88,29 @@ impl Default for Known {
 }
 
 impl Seat {
-    /// Takes the seat of `identity`, whose files are in `dir`, and starts its tasks.
+    /// Starts the membership of `identity`, whose files are in `dir`, and spawns its tasks.
     pub(crate) fn take(
         witness: &Arc<Witness>,
         dir: DataDir,
         identity: Identity,
     ) -> Result<Arc<Self>, SeatError> {
-        let lives = identity::begin_incarnation(&dir)?;
-        let (certificate, key, authority) = (&identity.certificate, &identity.key, &identity.ca_certificate);
-        let server = tls::serve::member(certificate, key, authority)?;
+        let incarnation_history = identity::begin_incarnation(&dir)?;
+        let (certificate, key, ca_certificate) = (&identity.certificate, &identity.key, &identity.ca_certificate);
+        let server = tls::serve::member(certificate, key, ca_certificate)?;
         let own_ips = witness.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
-        let links = Links::new(own_ips, lives.last().copied().unwrap_or(Incarnation([0; 8])));
-        links.become_member(tls::connect::member(certificate, key, authority)?, identity.cluster);
-        let book = Book::default();
-        book.begin(&identity.members);
+        let links = Links::new(own_ips, incarnation_history.last().copied().unwrap_or(Incarnation([0; 8])));
+        links.become_member(tls::connect::member(certificate, key, ca_certificate)?, identity.cluster);
+        let directory = Book::default();
+        directory.begin(&identity.members);
         let heartbeat_key = heartbeat_key(&identity).ok_or(SeatError::HeartbeatKey)?;
         let timers = Timers::for_profile(Profile::Default);
         let run_dir = witness.config.socket.parent().unwrap_or(dir.path());
-        let seat = Arc::new(Self {
+        let membership = Arc::new(Self {
             witness: Arc::downgrade(witness),
             acknowledged: run_dir.join(format!("acknowledged-{}-{}", identity.cluster, identity.node)),
             dir,
-            lives,
-            book,
+            lives: incarnation_history,
+            book: directory,
             links,
             server,
             heartbeat_key,
@@ -123,16 +124,16 @@ impl Seat {
             identity,
         });
         let tasks = vec![
-            tokio::spawn(greeting::greet(seat.clone())),
-            tokio::spawn(heartbeat::send(seat.clone())),
-            tokio::spawn(engine::keep(seat.clone())),
+            tokio::spawn(greeting::greet(membership.clone())),
+            tokio::spawn(heartbeat::send(membership.clone())),
+            tokio::spawn(engine::keep(membership.clone())),
         ];
-        *seat.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
-        witness.seats().insert(seat.identity.cluster, seat.clone());
-        Ok(seat)
+        *membership.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
+        witness.seats().insert(membership.identity.cluster, membership.clone());
+        Ok(membership)
     }
 
-    /// Stops voting; the database is closed when this returns.
+    /// Stops voting. The database is closed when this returns.
     pub(crate) async fn leave(&self) {
         for task in self.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             task.abort();
@@ -163,29 +164,29 @@ impl Seat {
         self.known().welcome.clone()
     }
 
-    /// Notes what a member has said. One refusal counts more than other members' welcome of before.
-    pub(crate) fn set_welcome(&self, welcome: Welcome) {
-        let before = std::mem::replace(&mut self.known().welcome, welcome.clone());
-        match welcome {
+    /// Records the latest response. A single rejection overrides earlier acceptances by other nodes.
+    pub(crate) fn set_welcome(&self, acceptance: Welcome) {
+        let before = std::mem::replace(&mut self.known().welcome, acceptance.clone());
+        match acceptance {
             Welcome::Refused(why) if before != Welcome::Refused(why.clone()) => {
-                tracing::error!(cluster = %self.identity.cluster_name, "this witness does not vote: {why}");
+                tracing::error!(cluster = %self.identity.cluster_name, "this witness is not voting: {why}");
             }
             Welcome::Given if before != Welcome::Given => {
-                tracing::info!(cluster = %self.identity.cluster_name, "this witness votes");
+                tracing::info!(cluster = %self.identity.cluster_name, "this witness was accepted and may vote");
             }
             _ => {}
         }
     }
 
-    /// Takes on what a node says of the cluster, unless another has said something newer.
+    /// Applies the cluster data from a node, unless a later revision has already been applied.
     pub(crate) fn take_briefing(&self, briefing: WitnessBriefing) {
         {
-            let mut known = self.known();
-            if briefing.revision < known.revision {
+            let mut state = self.known();
+            if briefing.revision < state.revision {
                 return;
             }
-            known.revision = briefing.revision;
-            known.profile = briefing.profile;
+            state.revision = briefing.revision;
+            state.profile = briefing.profile;
         }
         let timers = self.timers();
         self.incarnations().set_timers(timers.contest, timers.heartbeat);
@@ -193,10 +194,10 @@ impl Seat {
             return;
         }
         self.book.begin(&briefing.members);
-        // After a restart it has to find them at once.
+        // Store the addresses, so that the witness can reach the nodes immediately after a restart.
         let identity = Identity { members: briefing.members, ..self.identity.clone() };
         if let Err(error) = identity::store(&self.dir, &identity) {
-            tracing::warn!(%error, "the members' addresses were not stored");
+            tracing::warn!(%error, "could not store the member addresses");
         }
     }
 
@@ -216,31 +217,31 @@ impl Seat {
         std::mem::replace(&mut *self.engine.lock().unwrap_or_else(PoisonError::into_inner), engine)
     }
 
-    /// The part in the cluster, in a sentence for people.
+    /// Describes the witness's role in the cluster, as a phrase that follows "this witness".
     pub(crate) fn describe(&self) -> String {
         let cluster = &self.identity.cluster_name;
         match self.welcome() {
-            Welcome::Refused(why) => return format!("does not vote in {cluster}: {why}"),
-            Welcome::Awaited => return format!("waits for a node of {cluster} to answer"),
+            Welcome::Refused(why) => return format!("is not voting in {cluster}: {why}"),
+            Welcome::Awaited => return format!("is waiting for a response from a node of {cluster}"),
             Welcome::Given => {}
         }
         let Some(standing) = self.engine().map(|engine| engine.standing()) else {
-            return format!("opens its database for {cluster}");
+            return format!("is opening its database for {cluster}");
         };
         if let Some(stopped) = &standing.stopped {
-            return format!("does not vote in {cluster}: its database has stopped: {stopped}");
+            return format!("is not voting in {cluster} because its database has stopped: {stopped}");
         }
         if disk_space::is_full(self.dir.path()) {
-            return format!("counts as down in {cluster}: its disk is full");
+            return format!("is considered down in {cluster} because its disk is full");
         }
         let is_heard = |_: &NodeId| standing.leader_age.is_none_or(|age| age < LEADER_SILENCE);
         let leader = standing
             .leader
             .filter(is_heard)
-            .map_or_else(|| "nobody leads".to_owned(), |leader| format!("{} leads", self.book.name(leader)));
+            .map_or_else(|| "no leader".to_owned(), |leader| format!("leader: {}", self.book.name(leader)));
         match standing.voters.contains(&self.id()) {
-            true => format!("votes in {cluster}, where {leader}"),
-            false => format!("rests in {cluster}, where its vote is not needed now and {leader}"),
+            true => format!("is a voter in {cluster} ({leader})"),
+            false => format!("is on standby in {cluster} because its vote is not needed now ({leader})"),
         }
     }
 }
