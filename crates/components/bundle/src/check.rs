@@ -1,4 +1,4 @@
-//! Checks a bundle's manifest, whoever has signed it: signers make mistakes, too.
+//! Validates a bundle's manifest. A valid signature does not exempt it, because signers make mistakes too.
 
 use baselines::version::Version;
 use baselines::{bundle, compare};
@@ -6,23 +6,23 @@ use model::stored::{Bundle, BundledFile, Content};
 use model::{AbsolutePath, ContentHash};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// As many as a baseline holds (its text may have 2 MiB, a file takes some 200 bytes of it).
+/// Maximum number of files. Matches the capacity of a baseline: 2 MiB of text at about 200 bytes per file.
 pub const FILES_MAX: usize = 10_000;
 
-/// More is an upgrade of a distribution, which is not what this is for.
+/// Maximum number of packages. More would be a distribution upgrade, which bundles are not meant for.
 pub const PACKAGES_MAX: usize = 256;
 
-/// All bytes behind the manifest. A whole driver stack of a GPU, the largest thing that is shipped so, has 5 GiB.
+/// Maximum total size of the blobs, in bytes. The largest expected payload, a full GPU driver stack, is 5 GiB.
 pub const SIZE_MAX: u64 = 8 << 30;
 
-/// Rules, floors and what is lowered, each.
+/// Maximum number of ordering rules, and of floors.
 const RULES_MAX: usize = 1_000;
 
 const NAME_MAX: usize = 64;
 const TEXT_MAX: usize = 1_000;
 
-/// Where no file of a bundle belongs: what the kernel makes, what is gone after a start, what anybody may write, and
-/// the books of those who keep books.
+/// Directories in which a bundle must not install files: kernel file systems, directories that are cleared at boot or
+/// are world-writable, the package databases, and Steadfast's own configuration and data.
 const NOWHERE: [&str; 12] = [
     "/proc",
     "/sys",
@@ -38,13 +38,13 @@ const NOWHERE: [&str; 12] = [
     "/var/lib/steadfast",
 ];
 
-/// Why a manifest is refused: what of it, and what is wrong with that.
+/// A manifest is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: {why}")]
+#[error("invalid {what}: {why}")]
 pub struct Unfit {
-    /// Which part of it.
+    /// The invalid part of the manifest. Its last word is used to find the line in `bundle.toml`.
     pub what: String,
-    /// What is wrong.
+    /// The reason. Its first word in backticks, if any, takes precedence for finding the line.
     pub why: String,
 }
 
@@ -52,56 +52,56 @@ fn unfit<T>(what: impl Into<String>, why: impl Into<String>) -> Result<T, Unfit>
     Err(Unfit { what: what.into(), why: why.into() })
 }
 
-/// Whether a manifest may be used.
+/// Validates a manifest.
 ///
 /// # Errors
-/// [`Unfit`], the first thing that is wrong.
+/// Returns the first violation found.
 pub fn check(bundle: &Bundle) -> Result<(), Unfit> {
-    word("its name", &bundle.name)?;
+    word("name", &bundle.name)?;
     if !bundle::is_version(&bundle.version) || bundle.version.len() > NAME_MAX {
         return unfit(
-            "its version",
-            format!("`{}` is none; expected one such as 4.1 or 4.1.0-rc1", bundle.version),
+            "version",
+            format!("`{}` is not a version; expected one such as 4.1 or 4.1.0-rc1", bundle.version),
         );
     }
     if bundle.reason.trim().is_empty() || bundle.reason.len() > TEXT_MAX {
-        return unfit("its reason", format!("expected 1 to {TEXT_MAX} characters"));
+        return unfit("reason", format!("expected 1 to {TEXT_MAX} characters"));
     }
     if bundle.files.is_empty() && bundle.packages.is_empty() {
-        return unfit("its files", "it brings none, and no packages");
+        return unfit("list of files", "the bundle contains no files and no packages");
     }
     bounded("files", bundle.files.len(), FILES_MAX)?;
     bounded("packages", bundle.packages.len(), PACKAGES_MAX)?;
     bounded("floors", bundle.floors.len(), RULES_MAX)?;
-    bounded("rules of order", bundle.order.len(), RULES_MAX)?;
-    bounded("things that it lowers", bundle.lowers.len(), FILES_MAX)?;
+    bounded("rules in order", bundle.order.len(), RULES_MAX)?;
+    bounded("entries in lowers", bundle.lowers.len(), FILES_MAX)?;
     sizes(bundle)?;
-    bundle.files.iter().try_for_each(|(path, it)| file(bundle, path, it))?;
+    bundle.files.iter().try_for_each(|(path, entry)| file(bundle, path, entry))?;
     packages(bundle)?;
     for (package, floor) in &bundle.floors {
-        word("a floor", package)?;
+        word("floor", package)?;
         Version::parse(compare::scheme(floor.scheme), &floor.version)
-            .or_else(|error| unfit(format!("the floor of {package}"), error.to_string()))?;
+            .or_else(|error| unfit(format!("floor of {package}"), error.to_string()))?;
     }
     for rule in &bundle.order {
-        word("a rule of order", &rule.first)?;
-        word("a rule of order", &rule.then)?;
+        word("rule in order", &rule.first)?;
+        word("rule in order", &rule.then)?;
         if rule.first == rule.then {
-            return unfit("a rule of order", format!("{} cannot come before itself", rule.first));
+            return unfit("rule in order", format!("{} cannot come before itself", rule.first));
         }
     }
     Ok(())
 }
 
-fn bounded(what: &str, count: usize, most: usize) -> Result<(), Unfit> {
-    if count > most {
-        unfit(format!("its {what}"), format!("it has {count}, and may have {most}"))
+fn bounded(what: &str, count: usize, limit: usize) -> Result<(), Unfit> {
+    if count > limit {
+        unfit(format!("number of {what}"), format!("the bundle has {count}, but the limit is {limit}"))
     } else {
         Ok(())
     }
 }
 
-/// Names are printed, compared with those of packages, and written by people.
+/// Restricts names to plain characters, because they are printed, compared with package names, and typed by hand.
 fn word(what: &str, text: &str) -> Result<(), Unfit> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '+');
     let good = text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(is_plain);
@@ -111,7 +111,7 @@ fn word(what: &str, text: &str) -> Result<(), Unfit> {
     let text: String = text.chars().take(NAME_MAX).collect();
     unfit(
         what,
-        format!("`{text}` is no name; expected up to {NAME_MAX} letters, digits, `.`, `_`, `-` and `+`"),
+        format!("`{text}` is not a valid name; expected up to {NAME_MAX} letters, digits, `.`, `_`, `-` and `+`"),
     )
 }
 
@@ -121,75 +121,73 @@ fn sizes(bundle: &Bundle) -> Result<(), Unfit> {
         Content::Blake3(hash) => Some((hash, file.size)),
         Content::Link(_) => None,
     });
-    for (hash, size) in bundle.packages.iter().map(|it| (it.package.blake3, it.size)).chain(of_files) {
+    for (hash, size) in bundle.packages.iter().map(|archive| (archive.package.blake3, archive.size)).chain(of_files) {
         if known.insert(hash, size).is_some_and(|other| other != size) {
-            return unfit("its sizes", format!("{hash} has two"));
+            return unfit("list of sizes", format!("blob {hash} is listed with two different sizes"));
         }
     }
     let all = known.values().try_fold(0_u64, |all, size| all.checked_add(*size));
     match all {
         Some(all) if all <= SIZE_MAX => Ok(()),
-        _ => unfit("its size", format!("it brings more than {} GiB", SIZE_MAX >> 30)),
+        _ => unfit("size", format!("the bundle contains more than {} GiB", SIZE_MAX >> 30)),
     }
 }
 
 fn file(bundle: &Bundle, path: &AbsolutePath, file: &BundledFile) -> Result<(), Unfit> {
     let text = path.to_string();
+    let part = format!("file {path}");
     if text == "/" || text.ends_with('/') || text.contains("//") {
-        return unfit(path.to_string(), "it is no path of a file");
+        return unfit(part, "the path does not name a file");
     }
-    if let Some(place) = nowhere(path) {
-        return unfit(path.to_string(), format!("no file of a bundle belongs below {place}"));
+    if let Some(dir) = nowhere(path) {
+        return unfit(part, format!("a bundle must not install files under {dir}"));
     }
-    // One that stands below a link would be written to wherever that leads.
-    let above = path.as_path().ancestors().skip(1).filter_map(|it| it.to_str()?.parse::<AbsolutePath>().ok());
+    // A file under a symbolic link would be written to the link's target.
+    let above = path.as_path().ancestors().skip(1).filter_map(|dir| dir.to_str()?.parse::<AbsolutePath>().ok());
     if let Some(above) = above.into_iter().find(|above| bundle.files.contains_key(above)) {
         return unfit(
-            path.to_string(),
-            format!("it stands below {above}, which is no folder but a file or link of this bundle"),
+            part,
+            format!("the path is under {above}, which this bundle installs as a file or link, not a directory"),
         );
     }
     if file.mode > 0o7777 {
-        return unfit(path.to_string(), "its permissions are none");
+        return unfit(part, "the file mode is out of range");
     }
     let Content::Link(target) = &file.content else { return Ok(()) };
     if target.is_empty() || target.len() > 4_095 || target.chars().any(char::is_control) || file.size != 0 {
-        return unfit(path.to_string(), "it is a link to nowhere");
+        return unfit(part, "the symbolic link has an invalid target or a non-zero size");
     }
     match bundle::linked(path, target) {
-        None => unfit(path.to_string(), format!("it is a link to {target}, which leads out of the system")),
+        None => unfit(part, format!("the link target {target} escapes the root directory")),
         Some(to) => match nowhere(&to) {
-            Some(place) => unfit(
-                path.to_string(),
-                format!("it is a link to {target}, and nothing is sure below {place}"),
-            ),
+            Some(dir) => unfit(part, format!("the link target {target} is under {dir}, which is not allowed")),
             None => Ok(()),
         },
     }
 }
 
 fn nowhere(path: &AbsolutePath) -> Option<&'static str> {
-    NOWHERE.into_iter().find(|place| path.as_path().starts_with(place))
+    NOWHERE.into_iter().find(|dir| path.as_path().starts_with(dir))
 }
 
 fn packages(bundle: &Bundle) -> Result<(), Unfit> {
     let mut seen = BTreeSet::new();
-    for package in bundle.packages.iter().map(|it| it.package.package_version()) {
-        word("a package", &package.name)?;
+    for package in bundle.packages.iter().map(|archive| archive.package.package_version()) {
+        word("package", &package.name)?;
         Version::parse(compare::scheme(package.scheme), &package.version)
-            .or_else(|error| unfit(format!("the package {}", package.name), error.to_string()))?;
+            .or_else(|error| unfit(format!("package {}", package.name), error.to_string()))?;
         if !seen.insert(package.name.clone()) {
-            return unfit(format!("the package {}", package.name), "it is there twice");
+            return unfit(format!("package {}", package.name), "the package is listed twice");
         }
     }
-    // What is wrong with their order does not need a cluster to be seen.
-    let place = |name: &str| bundle.packages.iter().position(|it| it.package.name == name);
+    // A conflict with the bundle's own ordering rules can be detected without a cluster.
+    let position = |name: &str| bundle.packages.iter().position(|archive| archive.package.name == name);
     for rule in &bundle.order {
-        if let (Some(first), Some(then)) = (place(&rule.first), place(&rule.then))
+        if let (Some(first), Some(then)) = (position(&rule.first), position(&rule.then))
             && first > then
         {
-            let why = format!("{} comes after {}, and its own rule says the contrary", rule.first, rule.then);
-            return unfit("its packages", why);
+            let why = format!("{} is listed after {}, which contradicts an ordering rule", rule.first, rule.then);
+            return unfit("order of packages", why);
         }
     }
     Ok(())

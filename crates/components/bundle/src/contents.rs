@@ -1,7 +1,7 @@
-//! The files that a bundle puts on a node: its own, and those of its packages.
+//! Determines the files that a bundle installs on a node: its own files and those in its packages.
 //!
-//! Packages are read, not believed: whoever signed a bundle may have taken one from anybody. Each is unpacked within a
-//! bound, one file at a time, into nothing but hashes and symbols.
+//! Packages are untrusted, because the signer may have obtained them from a third party. Each is unpacked up to a size
+//! limit, one file at a time, and only hashes and symbols are retained.
 
 use crate::hashed::hashed;
 use baselines::bundle::{Brought, Contents};
@@ -15,45 +15,45 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// What one package may unpack to. Debian's largest, games and debugging symbols, have 3 to 4 GiB.
+/// Maximum unpacked size of a package, in bytes. Debian's largest (games and debug symbols) have 3 to 4 GiB.
 const UNPACKED_MAX: u64 = 4 << 30;
 
-/// So many files one package may have; Debian's richest have half of it.
+/// Maximum number of files in a package, about twice that of Debian's largest.
 const FILES_MAX: usize = 200_000;
 
-/// Libraries are read as a whole; this is more than any has (crate `elf`).
+/// Maximum size of an ELF file that is buffered for parsing, in bytes. Larger than any known library (see `elf`).
 const LIBRARY_MAX: u64 = 256 << 20;
 
-/// The errors while a bundle's contents are read.
+/// An error in reading the contents of a bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum ContentsError {
-    /// Bytes of it are not there.
+    /// A blob cannot be read from the store.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A package cannot be read.
-    #[error("the package {name}: {source}")]
+    #[error("cannot read the package {name}: {source}")]
     Package {
         /// Name of the package.
         name: String,
         /// The cause.
         source: ArchiveError,
     },
-    /// A package is not what the manifest says.
-    #[error("the package {name} {version} of its manifest is {found}")]
+    /// A package does not match the manifest.
+    #[error("the manifest lists the package {name} {version}, but the archive contains {found}")]
     AnotherPackage {
-        /// Name of the package by the manifest.
+        /// Package name according to the manifest.
         name: String,
-        /// Version of the package.
+        /// Package version according to the manifest.
         version: String,
-        /// The package that was found.
+        /// Name and version found in the archive.
         found: String,
     },
 }
 
-/// The contents of a bundle whose bytes are in a store. `system` is the one that it is for.
+/// Reads the contents of a bundle whose blobs are in `store`. `system` is the target system.
 ///
 /// # Errors
-/// [`ContentsError`].
+/// A blob is missing, or a package is unreadable or does not match the manifest.
 pub fn contents(bundle: &Bundle, store: &Store, system: &System) -> Result<Contents, ContentsError> {
     contents_within(bundle, store, system, UNPACKED_MAX)
 }
@@ -62,7 +62,7 @@ pub(crate) fn contents_within(
     bundle: &Bundle,
     store: &Store,
     system: &System,
-    most: u64,
+    unpacked_max: u64,
 ) -> Result<Contents, ContentsError> {
     let mut contents = Contents::default();
     for archive in &bundle.packages {
@@ -76,7 +76,7 @@ pub(crate) fn contents_within(
             let found = format!("{} {}", found.name, found.version);
             return Err(ContentsError::AnotherPackage { name, version, found });
         }
-        let files = of_package(&read, &mut file, system, most).map_err(failed)?;
+        let files = of_package(&read, &mut file, system, unpacked_max).map_err(failed)?;
         contents.packages.push((package, files));
     }
     for (path, file) in &bundle.files {
@@ -94,11 +94,11 @@ pub(crate) fn contents_within(
     Ok(contents)
 }
 
-/// Takes those files of packages into the store that a baseline has, so that nodes find them there. A package manager
-/// brings them anyway; this is what they are mended with later.
+/// Extracts the packaged files listed in `wanted` (a baseline's components) into the store, where nodes can fetch them.
+/// The package manager installs them anyway; the stored copies are used for later repairs.
 ///
 /// # Errors
-/// [`ContentsError`].
+/// A package cannot be read, or the store cannot be written.
 pub fn store_packaged_files(
     bundle: &Bundle,
     store: &Store,
@@ -119,7 +119,7 @@ pub fn store_packaged_files(
             match store.has(hash) {
                 true => Ok(()),
                 false => match store.put(hash, from) {
-                    // Another package, or the bundle itself, puts something else there.
+                    // Another package, or the bundle itself, provides different content for this path.
                     Ok(_) | Err(StoreError::Another { .. }) => Ok(()),
                     Err(error) => Err(ArchiveError::from(io::Error::other(error))),
                 },
@@ -138,16 +138,16 @@ fn of_package(
     package: &Archive,
     file: &mut File,
     system: &System,
-    most: u64,
+    unpacked_max: u64,
 ) -> Result<BTreeMap<AbsolutePath, Brought>, ArchiveError> {
     let configuration: BTreeSet<PathBuf> =
         package.configuration().iter().map(|path| system.links.resolved(path)).collect();
     let mut files: BTreeMap<AbsolutePath, Brought> = BTreeMap::new();
-    let seen = |path: PathBuf, owned: Owned, entry: Entry<'_>| {
+    let visit = |path: PathBuf, owned: Owned, entry: Entry<'_>| {
         if configuration.contains(&path) {
             return Ok(());
         }
-        // One whose name is no text is no component of anything.
+        // A path that is not valid UTF-8 cannot be a component.
         let Some(path) = absolute(&path) else { return Ok(()) };
         if files.len() >= FILES_MAX {
             return Err(ArchiveError::TooLarge { what: "files, their number being", most: FILES_MAX as u64 });
@@ -169,26 +169,26 @@ fn of_package(
         files.insert(path, Brought { component, needs });
         Ok(())
     };
-    package.each(file, system, most, seen)?;
+    package.each(file, system, unpacked_max, visit)?;
     Ok(files)
 }
 
-/// What a library says of itself: versions, symbols, the libraries that it asks for.
+/// ELF metadata of a file: the versions and symbols that it defines, and the libraries that it needs.
 type Facts = (Vec<String>, Option<SymbolSet>, BTreeSet<String>);
 
-/// The hash of a file, and what it says of itself, if it is a library or program.
+/// Hashes a file and, if it is a library or program, extracts its ELF metadata.
 fn look(from: &mut dyn Read) -> io::Result<(ContentHash, Facts)> {
     const MAGIC: &[u8] = b"\x7fELF";
-    let (mut kept, mut is_kept) = (Vec::new(), true);
+    let (mut buffer, mut is_buffering) = (Vec::new(), true);
     let (hash, _) = hashed(from, &mut |bytes| {
-        if is_kept {
-            kept.extend_from_slice(bytes);
-            let begins = kept.len().min(MAGIC.len());
-            is_kept = kept[..begins] == MAGIC[..begins] && kept.len() as u64 <= LIBRARY_MAX;
+        if is_buffering {
+            buffer.extend_from_slice(bytes);
+            let begins = buffer.len().min(MAGIC.len());
+            is_buffering = buffer[..begins] == MAGIC[..begins] && buffer.len() as u64 <= LIBRARY_MAX;
         }
         Ok(())
     })?;
-    let image = if is_kept { elf::Image::parse(&kept).ok() } else { None };
+    let image = if is_buffering { elf::Image::parse(&buffer).ok() } else { None };
     let facts = image.map(|image| {
         let (defines, symbols) = baselines::symbols::defined_symbols(&image);
         (defines, symbols, image.needed.into_iter().collect())

@@ -1,13 +1,13 @@
-//! Builds a bundle from a folder.
+//! Builds a bundle from a source directory.
 //!
 //! ```text
 //!   bundle.toml        name, version, reason, rules
-//!   files/             laid over `/` as it is: files/usr/lib/x.so becomes /usr/lib/x.so
+//!   files/             overlaid on `/`: files/usr/lib/x.so becomes /usr/lib/x.so
 //!   packages/         *.deb, *.rpm
 //! ```
 //!
-//! What counts of a file is what it holds and whether it may be run; everything is root's unless `bundle.toml` says
-//! otherwise. So it does not matter who made the folder, or under which mask.
+//! Only a file's content and whether it is executable are used; root owns every file unless `bundle.toml` specifies
+//! otherwise. The result therefore does not depend on the user who created the directory, or on the umask.
 
 use crate::check::{Unfit, check};
 use crate::hashed::hashed;
@@ -24,16 +24,16 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// `bundle.toml`; ten thousand lines are half of it.
+/// Maximum size of `bundle.toml`, in bytes. Ten thousand lines take about half of this.
 const TEXT_MAX: u64 = 1 << 20;
 
-/// Folders in folders; paths are shorter.
+/// Maximum directory nesting under `files/`; real paths are shallower.
 const DEPTH_MAX: usize = 64;
 
-/// The errors of a folder that is to become a bundle.
+/// An error in reading a bundle's source directory.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    /// Something in it cannot be read.
+    /// A file or directory cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
         /// Path of the file.
@@ -41,14 +41,14 @@ pub enum FolderError {
         /// The cause.
         source: io::Error,
     },
-    /// Something in it is wrong.
+    /// A file is invalid.
     #[error("{}{}: {why}", path.display(), line.map(|line| format!(":{line}")).unwrap_or_default())]
     Wrong {
         /// Path of the file.
         path: PathBuf,
-        /// In which line, counted from one.
+        /// Line number, starting at 1.
         line: Option<usize>,
-        /// What is wrong, and what was expected.
+        /// The problem, and the expected value.
         why: String,
     },
 }
@@ -62,7 +62,7 @@ struct BundleToml {
     reason: String,
     #[serde(default)]
     requires: u64,
-    /// In the order in which they are installed; those that are not named come after, by their names.
+    /// Package files in installation order. Unlisted packages follow, sorted by file name.
     #[serde(default)]
     packages: Vec<String>,
     #[serde(default)]
@@ -78,7 +78,7 @@ struct BundleToml {
 #[derive(Debug, Deserialize)]
 #[serde(
     untagged,
-    expecting = "expected a version, or { version = \"4.0-1\", reason = \"…\" }, with scheme = \"rpm\" for one of rpm"
+    expecting = "expected a version, or { version = \"4.0-1\", reason = \"…\" }; add scheme = \"rpm\" for RPM"
 )]
 enum FloorToml {
     Version(String),
@@ -86,26 +86,26 @@ enum FloorToml {
         version: String,
         #[serde(default)]
         reason: String,
-        /// Whose rules order its versions: those of the package of this bundle, unless it is said.
+        /// The version ordering scheme. Defaults to the scheme of the bundled package.
         scheme: Option<PackageScheme>,
     },
 }
 
 impl FloorToml {
-    /// `scheme` gives the rules by which versions are ordered, where the file names none.
+    /// `scheme` supplies the version ordering scheme if the file does not specify one.
     fn into_floor(self, scheme: impl FnOnce() -> PackageScheme) -> Floor {
-        let (version, reason, said) = match self {
+        let (version, reason, explicit) = match self {
             Self::Version(version) => (version, String::new(), None),
             Self::Full { version, reason, scheme } => (version, reason, scheme),
         };
-        Floor { version, scheme: said.unwrap_or_else(scheme), reason }
+        Floor { version, scheme: explicit.unwrap_or_else(scheme), reason }
     }
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AccessToml {
-    /// As chmod(1) writes it.
+    /// Octal mode, as for chmod(1).
     mode: Option<String>,
     #[serde(default)]
     uid: u32,
@@ -113,94 +113,94 @@ struct AccessToml {
     gid: u32,
 }
 
-/// A folder as a bundle, and where its bytes are.
+/// The manifest built from a source directory, and the locations of its blobs.
 #[derive(Debug)]
 pub struct Filled {
-    /// What it brings.
+    /// The manifest.
     pub bundle: Bundle,
-    /// The files of each hash.
+    /// The source file of each blob.
     pub sources: BTreeMap<ContentHash, PathBuf>,
 }
 
-/// Reads a folder.
+/// Reads a source directory, and builds and validates its manifest.
 ///
 /// # Errors
-/// [`FolderError`], the first thing that is wrong.
-pub fn read(folder: &Path, cluster: Option<ClusterId>, made: Timestamp) -> Result<Filled, FolderError> {
-    let path = folder.join("bundle.toml");
+/// Returns the first unreadable or invalid file.
+pub fn read(dir: &Path, cluster: Option<ClusterId>, made: Timestamp) -> Result<Filled, FolderError> {
+    let path = dir.join("bundle.toml");
     let text = text(&path)?;
-    let wrong = |line, why: String| FolderError::Wrong { path: path.clone(), line, why };
-    let mut said: BundleToml = toml::from_str(&text).map_err(|error| {
+    let invalid = |line, why: String| FolderError::Wrong { path: path.clone(), line, why };
+    let mut config: BundleToml = toml::from_str(&text).map_err(|error| {
         let line = error.span().map(|span| line_at(&text, span.start));
-        wrong(line, error.message().replace('\n', "; "))
+        invalid(line, error.message().replace('\n', "; "))
     })?;
     let mut sources = BTreeMap::new();
     let mut files = BTreeMap::new();
-    let root = folder.join("files");
+    let root = dir.join("files");
     if root.symlink_metadata().is_ok() {
         walk(&root, "", 0, &mut files, &mut sources)?;
     }
-    for (path, access) in std::mem::take(&mut said.access) {
+    for (path, access) in std::mem::take(&mut config.access) {
         let line = line_of(&text, &path.to_string());
-        set_access(&mut files, &path, access).map_err(|why| wrong(line, why))?;
+        set_access(&mut files, &path, access).map_err(|why| invalid(line, why))?;
     }
-    let packages = packages(&folder.join("packages"), &said.packages, &mut sources, |name| {
-        let why = format!("packages: there is no packages/{name}");
-        wrong(line_of(&text, name), why)
+    let packages = packages(&dir.join("packages"), &config.packages, &mut sources, |name| {
+        let why = format!("packages lists packages/{name}, which does not exist");
+        invalid(line_of(&text, name), why)
     })?;
     let floor = |(package, floor): (String, FloorToml)| {
         let floor = floor.into_floor(|| scheme_of(&package, &packages));
         (package, floor)
     };
-    let floors = said.floors.into_iter().map(floor).collect();
+    let floors = config.floors.into_iter().map(floor).collect();
     let bundle = Bundle {
-        name: said.name,
-        version: said.version,
+        name: config.name,
+        version: config.version,
         cluster,
-        requires: BaselineGeneration(said.requires),
+        requires: BaselineGeneration(config.requires),
         made,
-        reason: said.reason,
+        reason: config.reason,
         files,
         packages,
         floors,
-        order: said.order.into_iter().map(|(first, then)| OrderRule { first, then }).collect(),
-        lowers: said.lowers,
+        order: config.order.into_iter().map(|(first, then)| OrderRule { first, then }).collect(),
+        lowers: config.lowers,
     };
-    check(&bundle).map_err(|unfit| {
-        let Unfit { what, why } = &unfit;
-        // The word that is wrong stands in the file, or the file is one below `files/`.
+    check(&bundle).map_err(|error| {
+        let Unfit { what, why } = &error;
+        // Look for the offending value in `bundle.toml`, then for its key. A file under `files/` may have no line.
         let quoted = why.split('`').nth(1).and_then(|word| line_of(&text, word));
         let key = what.split(' ').next_back().and_then(|key| line_of(&text, key));
-        wrong(quoted.or(key), unfit.to_string())
+        invalid(quoted.or(key), error.to_string())
     })?;
     Ok(Filled { bundle, sources })
 }
 
-/// Gives a file the owner and permissions that `bundle.toml` names.
+/// Applies the owner and mode from the `access` table to a file.
 fn set_access(
     files: &mut BTreeMap<AbsolutePath, BundledFile>,
     path: &AbsolutePath,
     access: AccessToml,
 ) -> Result<(), String> {
     let file = files.get_mut(path).ok_or_else(|| {
-        format!("access: `{path}` is no file of this bundle; expected one that is below files/")
+        format!("`{path}` in access is not a file of this bundle; expected a path that exists under files/")
     })?;
     (file.uid, file.gid) = (access.uid, access.gid);
     if let Some(mode) = access.mode {
         let read = u32::from_str_radix(&mode, 8).ok().filter(|mode| *mode <= 0o7777);
         file.mode = read.ok_or_else(|| {
-            format!("access: `{mode}` are no permissions; expected some as chmod(1) takes, such as 0755")
+            format!("`{mode}` in access is not a valid mode; expected an octal number such as 0755")
         })?;
     }
     Ok(())
 }
 
-/// By whose rules the versions of a package are ordered: the bundle brings it, or others of its kind alone.
+/// Infers a package's version scheme: that of the bundled package, else RPM if all bundled packages are, else dpkg.
 fn scheme_of(package: &str, packages: &[BundledArchive]) -> PackageScheme {
-    let all = || packages.iter().map(|it| &it.package);
-    match all().find(|it| it.name == package) {
-        Some(it) => it.scheme,
-        None if !packages.is_empty() && all().all(|it| it.scheme == PackageScheme::Rpm) => PackageScheme::Rpm,
+    let all = || packages.iter().map(|archive| &archive.package);
+    match all().find(|bundled| bundled.name == package) {
+        Some(bundled) => bundled.scheme,
+        None if !packages.is_empty() && all().all(|bundled| bundled.scheme == PackageScheme::Rpm) => PackageScheme::Rpm,
         None => PackageScheme::Dpkg,
     }
 }
@@ -209,7 +209,7 @@ fn line_at(text: &str, offset: usize) -> usize {
     1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
 }
 
-/// The first line with this word.
+/// Returns the number of the first line that contains `word`.
 fn line_of(text: &str, word: &str) -> Option<usize> {
     text.lines().position(|line| !word.is_empty() && line.contains(word)).map(|at| at + 1)
 }
@@ -225,13 +225,13 @@ fn text(path: &Path) -> Result<String, FolderError> {
     Ok(text)
 }
 
-/// The entries of a folder, by name.
-fn entries(folder: &Path) -> Result<BTreeMap<String, PathBuf>, FolderError> {
+/// Lists the entries of a directory by name.
+fn entries(dir: &Path) -> Result<BTreeMap<String, PathBuf>, FolderError> {
     let mut found = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).map_err(unreadable(folder))? {
-        let path = entry.map_err(unreadable(folder))?.path();
+    for entry in std::fs::read_dir(dir).map_err(unreadable(dir))? {
+        let path = entry.map_err(unreadable(dir))?.path();
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-            return Err(FolderError::Wrong { path, line: None, why: "its name is no text".to_owned() });
+            return Err(FolderError::Wrong { path, line: None, why: "the file name is not valid UTF-8".to_owned() });
         };
         found.insert(name.to_owned(), path);
     }
@@ -239,41 +239,41 @@ fn entries(folder: &Path) -> Result<BTreeMap<String, PathBuf>, FolderError> {
 }
 
 fn walk(
-    folder: &Path,
-    below: &str,
+    dir: &Path,
+    prefix: &str,
     depth: usize,
     files: &mut BTreeMap<AbsolutePath, BundledFile>,
     sources: &mut BTreeMap<ContentHash, PathBuf>,
 ) -> Result<(), FolderError> {
-    let wrong = |path: &Path, why: &str| FolderError::Wrong {
+    let invalid = |path: &Path, why: &str| FolderError::Wrong {
         path: path.to_owned(),
         line: None,
         why: why.to_owned(),
     };
     if depth > DEPTH_MAX {
-        return Err(wrong(folder, "there are too many folders in each other"));
+        return Err(invalid(dir, "directories are nested too deeply"));
     }
-    for (name, path) in entries(folder)? {
-        let about = path.symlink_metadata().map_err(unreadable(&path))?;
-        let at = format!("{below}/{name}");
-        if about.is_dir() {
+    for (name, path) in entries(dir)? {
+        let metadata = path.symlink_metadata().map_err(unreadable(&path))?;
+        let at = format!("{prefix}/{name}");
+        if metadata.is_dir() {
             walk(&path, &at, depth + 1, files, sources)?;
             continue;
         }
         let to: AbsolutePath =
-            at.parse().map_err(|error: model::address::InvalidAddress| wrong(&path, &error.to_string()))?;
-        let file = if about.is_symlink() {
+            at.parse().map_err(|error: model::address::InvalidAddress| invalid(&path, &error.to_string()))?;
+        let file = if metadata.is_symlink() {
             let target = std::fs::read_link(&path).map_err(unreadable(&path))?;
             let target = target.into_os_string().into_string();
-            let target = target.map_err(|_| wrong(&path, "it is a link to a path that is no text"))?;
+            let target = target.map_err(|_| invalid(&path, "the link target is not valid UTF-8"))?;
             BundledFile { content: Content::Link(target), size: 0, mode: 0, uid: 0, gid: 0 }
-        } else if about.is_file() {
+        } else if metadata.is_file() {
             let (hash, size) = hash(&path)?;
             sources.insert(hash, path.clone());
-            let mode = if about.permissions().mode() & 0o111 == 0 { 0o644 } else { 0o755 };
+            let mode = if metadata.permissions().mode() & 0o111 == 0 { 0o644 } else { 0o755 };
             BundledFile { content: Content::Blake3(hash), size, mode, uid: 0, gid: 0 }
         } else {
-            return Err(wrong(&path, "it is neither a file nor a link; a bundle brings nothing else"));
+            return Err(invalid(&path, "a bundle can contain only regular files and symbolic links"));
         };
         files.insert(to, file);
     }
@@ -285,30 +285,30 @@ fn hash(path: &Path) -> Result<(ContentHash, u64), FolderError> {
     hashed(&mut file, &mut |_| Ok(())).map_err(unreadable(path))
 }
 
-/// The packages, those first that are named.
+/// Reads the packages: first those in `named`, in that order, then the rest by file name.
 fn packages(
-    folder: &Path,
+    dir: &Path,
     named: &[String],
     sources: &mut BTreeMap<ContentHash, PathBuf>,
     missing: impl Fn(&str) -> FolderError,
 ) -> Result<Vec<BundledArchive>, FolderError> {
-    let mut left = if folder.symlink_metadata().is_ok() { entries(folder)? } else { BTreeMap::new() };
+    let mut remaining = if dir.symlink_metadata().is_ok() { entries(dir)? } else { BTreeMap::new() };
     let mut ordered = Vec::new();
     for name in named {
-        ordered.push(left.remove(name).ok_or_else(|| missing(name))?);
+        ordered.push(remaining.remove(name).ok_or_else(|| missing(name))?);
     }
-    ordered.extend(left.into_values());
-    let one = |path: PathBuf| {
-        let wrong = |why: String| FolderError::Wrong { path: path.clone(), line: None, why };
+    ordered.extend(remaining.into_values());
+    let read_package = |path: PathBuf| {
+        let invalid = |why: String| FolderError::Wrong { path: path.clone(), line: None, why };
         if path.extension().is_none_or(|extension| extension != "deb" && extension != "rpm") {
-            return Err(wrong("expected a package, `NAME.deb` or `NAME.rpm`".to_owned()));
+            return Err(invalid("expected a package, `NAME.deb` or `NAME.rpm`".to_owned()));
         }
         let mut file = File::open(&path).map_err(unreadable(&path))?;
-        let archive = Archive::read(&mut file).map_err(|error| wrong(error.to_string()))?;
+        let archive = Archive::read(&mut file).map_err(|error| invalid(error.to_string()))?;
         let (blake3, size) = hash(&path)?;
         sources.insert(blake3, path);
         let PackageVersion { name, version, scheme } = archive.package();
         Ok(BundledArchive { package: BundledPackage { name, version, scheme, blake3 }, size })
     };
-    ordered.into_iter().map(one).collect()
+    ordered.into_iter().map(read_package).collect()
 }

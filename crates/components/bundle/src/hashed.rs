@@ -1,11 +1,11 @@
-//! A reader that hashes the bytes that pass through it.
+//! Hashes a stream while it is read.
 
 use model::ContentHash;
 use std::io::{self, Read};
 
 const CHUNK: usize = 128 << 10;
 
-/// Reads to the end; the hash of it, and how many bytes it had.
+/// Reads `from` to the end and passes every chunk to `each`. Returns the BLAKE3 hash and the length in bytes.
 pub(crate) fn hashed(
     from: &mut dyn Read,
     each: &mut dyn FnMut(&[u8]) -> io::Result<()>,

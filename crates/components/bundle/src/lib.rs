@@ -1,21 +1,21 @@
-//! Bundles: a "service pack", an "option pack". New files and packages for all nodes, in one file.
+//! Bundles ("service packs", "option packs"): a single file that carries new files and packages for all nodes.
 //!
 //! ```text
-//!   manifest.json      what is in it, and who has signed that        (model::stored::SignedBundle)
-//!   blobs/HASH         the bytes, in the order of the manifest       (model::stored::Bundle::blobs)
+//!   manifest.json      the list of contents, and the signatures      (model::stored::SignedBundle)
+//!   blobs/HASH         file contents, in manifest order              (model::stored::Bundle::blobs)
 //!   blobs/HASH
 //! ```
 //!
-//! It is an archive of tar(5), so that anybody can look into it; but it is not read as one. Once the signature is good,
-//! the manifest says what every byte behind it has to be, headers too, and whatever is another is refused. So there is
-//! no path, link, device or size of an archive's choosing: nothing is unpacked, bytes are only taken in under their hash.
+//! A bundle is a tar(5) archive, so that standard tools can inspect it, but it is not parsed as one. The verified
+//! manifest determines every byte that follows it, including the headers, and any deviation is rejected. The archive
+//! therefore cannot choose a path, link, device or size: nothing is unpacked, and blobs are stored only by their hash.
 //!
-//! * [`folder`]: from a folder that somebody has filled to a bundle.
-//! * [`check`]: what a manifest may say.
-//! * [`read`] and [`mod@write`]: the file.
-//! * [`contents`]: what it will have been on a node, packages too; `baselines::bundle` decides upon that.
+//! * [`source_dir`]: builds a bundle from a directory.
+//! * [`check`]: validates a manifest.
+//! * [`read`] and [`mod@write`]: the file format.
+//! * [`contents`]: lists the files that a bundle and its packages install; `baselines::bundle` evaluates them.
 //!
-//! What it deliberately does not do: it puts nothing in place and runs no package manager. That is a node's, in its turn.
+//! This crate does not install files or run a package manager. Each node does that during its turn in a rollout.
 
 pub mod check;
 pub mod contents;

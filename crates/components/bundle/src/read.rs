@@ -1,8 +1,8 @@
-//! Reads a bundle, which may come from anybody.
+//! Reads a bundle, which is untrusted input.
 //!
-//! In this order, and each step only if the one before was good: the manifest is read, within a bound; its signatures
-//! are verified; its text is read and checked ([`Opened::manifest`]); whoever wants it decides whether it fits; and only
-//! then its bytes are taken in, each under the hash that was signed ([`Opened::take`]).
+//! Each step runs only if the previous one succeeded: the manifest is read, up to a size limit; its signatures are
+//! verified; its text is parsed and validated ([`BundleReader::verified_manifest`]); the caller decides whether to
+//! accept it; and only then are the blobs read, each checked against its signed hash ([`BundleReader::read_blobs`]).
 
 use crate::check::{Unfit, check};
 use crate::hashed::hashed;
@@ -14,37 +14,37 @@ use model::{ContentHash, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
-/// The manifest: the text of ten thousand files, in JSON once more, and signatures.
+/// Maximum manifest size, in bytes: the entries of ten thousand files, escaped again as JSON, plus the signatures.
 const MANIFEST_MAX: u64 = 8 << 20;
 
-/// The reasons for which a bundle is not used.
+/// The reason why a bundle is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
-    /// It cannot be read.
-    #[error("cannot read it: {0}")]
+    /// An I/O error occurred.
+    #[error("the file cannot be read: {0}")]
     Unreadable(#[from] io::Error),
-    /// It is no bundle.
-    #[error("it is no bundle: {0}")]
+    /// The input is not in the bundle format.
+    #[error("the file is not a bundle ({0})")]
     NotABundle(String),
-    /// It ends too early.
-    #[error("it is cut off")]
+    /// The input ends prematurely.
+    #[error("the file is truncated")]
     CutOff,
-    /// Nobody who may has signed it.
+    /// The signed manifest cannot be parsed, or has no valid signature from an authorized signer.
     #[error(transparent)]
     Refused(#[from] RefusedBundle),
-    /// What was signed is not to be used.
-    #[error("its manifest is refused: {0}")]
+    /// The manifest failed validation.
+    #[error("the manifest has an {0}")]
     Unfit(#[from] Unfit),
-    /// Something else stands where bytes that were signed should be.
-    #[error("expected {expected} next, and found {found}")]
+    /// An archive header does not match the signed manifest.
+    #[error("expected {expected} as the next archive member, but found {found}")]
     Another {
-        /// What should be there.
+        /// Description of the expected member.
         expected: String,
-        /// The value that was found.
+        /// Description of the actual member.
         found: String,
     },
-    /// Its bytes are not taken in.
-    #[error("its bytes are refused: {0}")]
+    /// A blob does not match its hash, or cannot be stored.
+    #[error("a blob could not be verified or stored: {0}")]
     Bytes(#[from] StoreError),
 }
 
@@ -65,69 +65,69 @@ fn zeroes(from: &mut impl Read, count: usize) -> Result<(), BundleError> {
     let mut bytes = vec![0; count];
     exactly(from, &mut bytes)?;
     if bytes.iter().any(|byte| *byte != 0) {
-        return Err(BundleError::NotABundle("something stands between its members".to_owned()));
+        return Err(BundleError::NotABundle("unexpected data between archive members".to_owned()));
     }
     Ok(())
 }
 
-/// Reads the manifest, and believes nothing of it yet.
+/// Reads the manifest without verifying it.
 ///
 /// # Errors
-/// [`BundleError`].
+/// The input is unreadable, truncated, or not a bundle.
 pub fn open<R: Read>(mut from: R) -> Result<Opened<R>, BundleError> {
-    let none = |why: &str| BundleError::NotABundle(why.to_owned());
+    let not_a_bundle = |why: &str| BundleError::NotABundle(why.to_owned());
     let mut first = [0; BLOCK];
     exactly(&mut from, &mut first)?;
     let size = tar::Header::from_byte_slice(&first).entry_size().unwrap_or(u64::MAX);
     if size > MANIFEST_MAX || first != header(MANIFEST, size) {
-        return Err(none("it does not begin with a manifest, as `steadfast bundle build` writes it"));
+        return Err(not_a_bundle("the archive does not begin with a manifest written by `steadfast bundle build`"));
     }
-    // It grows as it comes: a size alone takes no memory.
+    // Do not preallocate: the declared size is untrusted.
     let mut manifest = Vec::new();
     from.by_ref().take(size).read_to_end(&mut manifest)?;
     if manifest.len() as u64 != size {
         return Err(BundleError::CutOff);
     }
     zeroes(&mut from, padding(size))?;
-    let signed = Versioned::decode(&manifest).map_err(|error| none(&format!("its manifest: {error}")))?;
+    let signed = Versioned::decode(&manifest).map_err(|error| not_a_bundle(&format!("unreadable manifest: {error}")))?;
     Ok(Opened { signed, from })
 }
 
 impl<R: Read> Opened<R> {
-    /// The signed manifest, as it came.
+    /// Returns the signed manifest as it was read, unverified.
     #[must_use]
     pub fn signed(&self) -> &SignedBundle {
         &self.signed
     }
 
-    /// The manifest, if somebody who may now has signed it, and it says nothing that it may not; and who has signed it.
+    /// Verifies the signatures and validates the manifest. Returns it with the names of the valid signers.
     ///
     /// # Errors
-    /// [`BundleError`].
+    /// No signer who is authorized at `now` has signed the manifest, or the manifest is invalid.
     pub fn manifest(
         &self,
         signers: &BTreeMap<String, SignerRecord>,
         now: Timestamp,
     ) -> Result<(Bundle, BTreeSet<String>), BundleError> {
-        let (bundle, good) = signature::verify_bundle(&self.signed, signers, now)?;
+        let (bundle, valid_signers) = signature::verify_bundle(&self.signed, signers, now)?;
         check(&bundle)?;
-        Ok((bundle, good))
+        Ok((bundle, valid_signers))
     }
 
-    /// The manifest as it says, whoever has signed it: to be shown.
+    /// Validates and returns the manifest without verifying its signatures. For display only.
     ///
     /// # Errors
-    /// [`BundleError`].
+    /// The manifest cannot be parsed or is invalid.
     pub fn claimed(&self) -> Result<Bundle, BundleError> {
         let bundle = self.signed.bundle().map_err(RefusedBundle::Unreadable)?;
         check(&bundle)?;
         Ok(bundle)
     }
 
-    /// Takes in all bytes, each under its hash. `put` reads to the end, and fails unless that is what it read.
+    /// Passes each blob to `put`, which must read it to the end and fail unless it matches the given hash.
     ///
     /// # Errors
-    /// [`BundleError`]; what was taken in before that is what it should be, and nobody's.
+    /// The archive deviates from the manifest, or `put` fails. Blobs already stored are valid but unreferenced.
     pub fn take(
         mut self,
         bundle: &Bundle,
@@ -152,15 +152,15 @@ impl<R: Read> Opened<R> {
         zeroes(&mut self.from, 2 * BLOCK)?;
         match self.from.read(&mut [0])? {
             0 => Ok(()),
-            _ => Err(BundleError::NotABundle("something stands behind its end".to_owned())),
+            _ => Err(BundleError::NotABundle("unexpected data after the end of the archive".to_owned())),
         }
     }
 }
 
-/// Reads bytes without keeping them, and fails unless they are of that hash: for [`Opened::take`].
+/// Checks a blob against its hash and discards the data. For use with [`BundleReader::read_blobs`].
 ///
 /// # Errors
-/// [`StoreError`].
+/// Reading fails, or the hash does not match.
 pub fn only_look(wanted: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
     let read = hashed(from, &mut |_| Ok(()));
     let (found, length) = read.map_err(|source| StoreError::Io { path: "the bundle".into(), source })?;

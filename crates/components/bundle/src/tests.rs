@@ -1,4 +1,4 @@
-//! A bundle goes through; whatever somebody might do to one is refused before a byte of it is taken in.
+//! Tests that a valid bundle is accepted, and that a malformed or modified one is rejected.
 
 // needs-packages: rpm
 
@@ -28,23 +28,23 @@ fn at(ms: u64) -> Timestamp {
     Timestamp::from_unix_ms(ms)
 }
 
-fn put(folder: &Path, name: &str, content: &[u8]) {
-    let path = folder.join(name);
+fn put(dir: &Path, name: &str, content: &[u8]) {
+    let path = dir.join(name);
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(path, content).unwrap();
 }
 
-/// A folder with two files, a link and a package.
-fn filled(said: &str) -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    put(folder.path(), "bundle.toml", said.as_bytes());
-    put(folder.path(), "files/usr/lib/libhelper.so.4.1", b"four one");
-    put(folder.path(), "files/usr/share/tool/rules", &[7; 3 * BLOCK]);
-    std::os::unix::fs::symlink("libhelper.so.4.1", folder.path().join("files/usr/lib/libhelper.so.4"))
+/// Creates a source directory with two files, a link and a package.
+fn filled(config: &str) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    put(dir.path(), "bundle.toml", config.as_bytes());
+    put(dir.path(), "files/usr/lib/libhelper.so.4.1", b"four one");
+    put(dir.path(), "files/usr/share/tool/rules", &[7; 3 * BLOCK]);
+    std::os::unix::fs::symlink("libhelper.so.4.1", dir.path().join("files/usr/lib/libhelper.so.4"))
         .unwrap();
     let file = NewFile { path: "usr/bin/helper", content: b"#!/bin/sh\n", mode: 0o755 };
-    put(folder.path(), "packages/helper.deb", &packages::deb::write(CONTROL, &[file]).unwrap());
-    folder
+    put(dir.path(), "packages/helper.deb", &packages::deb::write(CONTROL, &[file]).unwrap());
+    dir
 }
 
 fn seed(byte: u8) -> String {
@@ -68,16 +68,16 @@ fn signed(bundle: &Bundle) -> SignedBundle {
     SignedBundle { signatures: vec![sign_bundle("alice", &seed(1), &text).unwrap()], text }
 }
 
-/// The bundle of a folder, as bytes.
-fn built(folder: &Path) -> (Bundle, Vec<u8>) {
-    let filled = folder::read(folder, Some(ClusterId([5; 16])), at(1_000)).unwrap();
+/// Builds a source directory into a manifest and an archive.
+fn built(dir: &Path) -> (Bundle, Vec<u8>) {
+    let filled = folder::read(dir, Some(ClusterId([5; 16])), at(1_000)).unwrap();
     let mut out = Vec::new();
     write(&signed(&filled.bundle), &mut out, &mut |hash| Ok(Box::new(File::open(&filled.sources[hash])?)))
         .unwrap();
     (filled.bundle, out)
 }
 
-/// Everything that is done with a bundle, up to its last byte.
+/// Verifies and reads a bundle to its end. Returns the number of blobs.
 fn taken(bytes: &[u8]) -> Result<usize, BundleError> {
     let opened = open(Cursor::new(bytes))?;
     let (bundle, _) = opened.manifest(&signers(), at(2_000))?;
@@ -95,7 +95,7 @@ fn refused(bytes: &[u8], why: &str) {
     assert!(error.contains(why), "expected `{why}`: {error}");
 }
 
-/// Archives of these members, whatever their headers.
+/// Builds an archive from members with arbitrary headers.
 fn archive(members: &[([u8; BLOCK], &[u8])]) -> Vec<u8> {
     let mut out = Vec::new();
     for (header, content) in members {
@@ -107,12 +107,12 @@ fn archive(members: &[([u8; BLOCK], &[u8])]) -> Vec<u8> {
     out
 }
 
-/// One file with the content `four`, signed, behind whatever header.
+/// Builds a signed bundle with one file, whose content is `four` and whose header is modified by `change`.
 fn with_header(change: impl FnOnce(&mut tar::Header)) -> Vec<u8> {
     let hash = ContentHash(*blake3::hash(b"four").as_bytes());
     let file = BundledFile { content: Content::Blake3(hash), size: 4, mode: 0o644, uid: 0, gid: 0 };
-    let folder = filled(SAID);
-    let mut bundle = folder::read(folder.path(), None, at(1_000)).unwrap().bundle;
+    let dir = filled(SAID);
+    let mut bundle = folder::read(dir.path(), None, at(1_000)).unwrap().bundle;
     bundle.packages.clear();
     bundle.files = BTreeMap::from([("/usr/lib/a".parse().unwrap(), file)]);
     let manifest = Versioned::encode(signed(&bundle));
@@ -124,27 +124,27 @@ fn with_header(change: impl FnOnce(&mut tar::Header)) -> Vec<u8> {
 
 #[test]
 fn a_folder_becomes_a_bundle_whose_bytes_are_always_the_same_and_are_all_found_again() {
-    let said = format!(
+    let config = format!(
         "{SAID}requires = 3\norder = [[\"option-pack\", \"service-pack\"]]\n[floors]\nhelper = \"4.0\"\n"
     );
-    let (bundle, bytes) = built(filled(&said).path());
-    assert_eq!(bytes, built(filled(&said).path()).1, "it does not matter who made the folder, or when");
+    let (bundle, bytes) = built(filled(&config).path());
+    assert_eq!(bytes, built(filled(&config).path()).1, "the build is reproducible");
     assert_eq!(taken(&bytes).unwrap(), 3, "a package and two files");
-    let modes: Vec<String> = bundle.files.iter().map(|(path, it)| format!("{path} {:o}", it.mode)).collect();
+    let modes: Vec<String> = bundle.files.iter().map(|(path, file)| format!("{path} {:o}", file.mode)).collect();
     assert_eq!(
         modes,
         ["/usr/lib/libhelper.so.4 0", "/usr/lib/libhelper.so.4.1 644", "/usr/share/tool/rules 644"]
     );
     assert_eq!((bundle.requires.0, bundle.floors["helper"].version.as_str()), (3, "4.0"));
     let names = tar::Archive::new(Cursor::new(&bytes)).entries().unwrap().count();
-    assert_eq!(names, 4, "anybody can look into it");
+    assert_eq!(names, 4, "the bundle is a valid tar archive");
 }
 
 #[test]
 fn what_it_will_be_on_a_node_is_read_out_of_its_packages_too() {
-    let folder = filled(SAID);
-    let (bundle, bytes) = built(folder.path());
-    let store = Store::open(&folder.path().join("store")).unwrap();
+    let dir = filled(SAID);
+    let (bundle, bytes) = built(dir.path());
+    let store = Store::open(&dir.path().join("store")).unwrap();
     open(Cursor::new(&bytes)).unwrap().take(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
     let found = contents_within(&bundle, &store, &System::default(), 1 << 20).unwrap();
     assert_eq!(found.files.len(), 3);
@@ -155,10 +155,10 @@ fn what_it_will_be_on_a_node_is_read_out_of_its_packages_too() {
     assert_eq!((&program.component.content, program.component.mode), (&Content::Blake3(hash), 0o755));
     let wanted = BTreeMap::from([(path.clone(), program.component.clone())]);
     store_packaged_files(&bundle, &store, &System::default(), &wanted).unwrap();
-    assert!(store.has(&hash), "nodes are mended with it later");
+    assert!(store.has(&hash), "the file is stored for later repairs");
 }
 
-/// A package of rpm; nothing, and SKIPPED, where there is no rpmbuild.
+/// Builds an RPM package. Prints SKIPPED and returns `None` if rpmbuild is not installed.
 fn rpm(version: &str) -> Option<Vec<u8>> {
     if Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_err() {
         eprintln!("SKIPPED: rpmbuild is not installed");
@@ -181,45 +181,45 @@ fn rpm(version: &str) -> Option<Vec<u8>> {
 #[test]
 fn packages_of_rpm_are_brought_beside_those_of_debian() {
     let Some(rpm) = rpm("4.1") else { return };
-    let said = format!(
+    let config = format!(
         "{SAID}packages = [\"tool.rpm\"]\n[floors]\ntool = \"1:4.0-1\"\nhelper = \"4.0\"\nother = \"4.0\"\n\
          third = {{ version = \"4.0\", scheme = \"rpm\" }}\n"
     );
-    let folder = filled(&said);
-    put(folder.path(), "packages/tool.rpm", &rpm);
-    let (bundle, bytes) = built(folder.path());
+    let dir = filled(&config);
+    put(dir.path(), "packages/tool.rpm", &rpm);
+    let (bundle, bytes) = built(dir.path());
     let scheme = |name: &str| bundle.floors[name].scheme;
     assert_eq!((scheme("tool"), scheme("helper")), (PackageScheme::Rpm, PackageScheme::Dpkg));
     assert_eq!((scheme("other"), scheme("third")), (PackageScheme::Dpkg, PackageScheme::Rpm));
-    let store = Store::open(&folder.path().join("store")).unwrap();
+    let store = Store::open(&dir.path().join("store")).unwrap();
     open(Cursor::new(&bytes)).unwrap().take(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
     let found = contents_within(&bundle, &store, &System::default(), 1 << 20).unwrap();
     let (package, files) = &found.packages[0];
-    let said = (package.name.as_str(), package.version.as_str(), package.scheme);
-    assert_eq!(said, ("tool", "1:4.1-1", PackageScheme::Rpm));
+    let identity = (package.name.as_str(), package.version.as_str(), package.scheme);
+    assert_eq!(identity, ("tool", "1:4.1-1", PackageScheme::Rpm));
     let (path, tool) = files.iter().next().unwrap();
-    assert_eq!((files.len(), path.to_string().as_str()), (1, "/usr/bin/tool"), "no configuration");
+    assert_eq!((files.len(), path.to_string().as_str()), (1, "/usr/bin/tool"), "%config is excluded");
     let hash = ContentHash(*blake3::hash(b"4.1\n").as_bytes());
     assert_eq!((&tool.component.content, tool.component.mode), (&Content::Blake3(hash), 0o755));
     let wanted = BTreeMap::from([(path.clone(), tool.component.clone())]);
     store_packaged_files(&bundle, &store, &System::default(), &wanted).unwrap();
-    assert!(store.has(&hash), "nodes are mended with it later");
+    assert!(store.has(&hash), "the file is stored for later repairs");
     let mut another = bundle;
     another.packages[0].package.version = "4.1-1".to_owned();
     let error = contents_within(&another, &store, &System::default(), 1 << 20).unwrap_err().to_string();
-    assert!(error.contains("the package tool 4.1-1 of its manifest is tool 1:4.1-1"), "{error}");
+    assert!(error.contains("the package tool 4.1-1, but the archive contains tool 1:4.1-1"), "{error}");
 }
 
 #[test]
 fn a_package_that_unpacks_to_more_than_may_be_ends_in_words() {
-    let folder = filled(SAID);
+    let dir = filled(SAID);
     let zeroes = vec![0; 8 << 20];
     let bomb = packages::deb::write(CONTROL, &[NewFile { path: "usr/lib/a", content: &zeroes, mode: 0o644 }])
         .unwrap();
     assert!(bomb.len() < 64 << 10);
-    put(folder.path(), "packages/helper.deb", &bomb);
-    let (bundle, bytes) = built(folder.path());
-    let store = Store::open(&folder.path().join("store")).unwrap();
+    put(dir.path(), "packages/helper.deb", &bomb);
+    let (bundle, bytes) = built(dir.path());
+    let store = Store::open(&dir.path().join("store")).unwrap();
     open(Cursor::new(&bytes)).unwrap().take(&bundle, &mut |hash, from| store.put(hash, from)).unwrap();
     let error = contents_within(&bundle, &store, &System::default(), 1 << 20).unwrap_err().to_string();
     assert!(error.contains("the package helper: it has files of more than 1048576 bytes"), "{error}");
@@ -238,7 +238,7 @@ fn whoever_may_not_sign_or_may_not_any_more_is_refused_before_a_byte_is_taken() 
     refused(&by("alice", 2), "with another key");
     let late = open(Cursor::new(&bytes)).unwrap().manifest(&signers(), at(9_000)).unwrap_err().to_string();
     assert!(late.contains("the key has expired"), "{late}");
-    let at = bytes.windows(5).position(|it| it == b"loses").unwrap();
+    let at = bytes.windows(5).position(|window| window == b"loses").unwrap();
     let mut changed = bytes;
     changed[at] = b'L';
     refused(&changed, "signed something else");
@@ -260,7 +260,7 @@ fn members_of_an_archives_own_choosing_are_refused() {
     refused(&kind(tar::EntryType::Link), "found a link");
     refused(&kind(tar::EntryType::Char), "found a device");
     refused(&kind(tar::EntryType::Fifo), "found a device");
-    refused(&kind(tar::EntryType::GNULongName), "found something else");
+    refused(&kind(tar::EntryType::GNULongName), "found a special entry");
     refused(&with_header(|header| header.set_size(1 << 40)), "of 1099511627776 bytes");
     refused(&with_header(|header| header.set_mode(0o4755)), "expected the file `blobs/");
 }
@@ -269,25 +269,25 @@ fn members_of_an_archives_own_choosing_are_refused() {
 fn bytes_in_another_order_or_changed_or_too_many_or_too_few_are_refused() {
     let (bundle, bytes) = built(filled(SAID).path());
     let blobs = bundle.blobs();
-    let of = |hash: &ContentHash| {
-        let at = bytes.windows(70).position(|it| it == blob(hash).as_bytes()).unwrap();
+    let range_of = |hash: &ContentHash| {
+        let at = bytes.windows(70).position(|window| window == blob(hash).as_bytes()).unwrap();
         let size = blobs.iter().find(|(other, _)| other == hash).unwrap().1;
         (at, at + BLOCK + usize::try_from(size).unwrap() + padding(size))
     };
-    let ((a, b), (c, d)) = (of(&blobs[1].0), of(&blobs[2].0));
+    let ((a, b), (c, d)) = (range_of(&blobs[1].0), range_of(&blobs[2].0));
     assert_eq!(b, c);
     let swapped = [&bytes[..a], &bytes[c..d], &bytes[a..b], &bytes[d..]].concat();
     refused(&swapped, "expected the file `blobs/");
     let mut changed = bytes.clone();
     changed[a + BLOCK] ^= 1;
-    refused(&changed, "what came is not");
-    refused(&[&bytes[..], b"x"].concat(), "behind its end");
+    refused(&changed, "hash mismatch");
+    refused(&[&bytes[..], b"x"].concat(), "after the end of the archive");
     for end in (0..bytes.len()).step_by(BLOCK / 2) {
-        refused(&bytes[..end], "cut off");
+        refused(&bytes[..end], "truncated");
     }
-    refused(b"PK\x03\x04", "cut off");
+    refused(b"PK\x03\x04", "truncated");
     refused(&[b'x'; 4 * BLOCK], "does not begin with a manifest");
-    refused(&header(MANIFEST, 7 << 20), "cut off");
+    refused(&header(MANIFEST, 7 << 20), "truncated");
 }
 
 #[test]
@@ -306,15 +306,15 @@ fn what_is_signed_is_checked_all_the_same() {
             bundle.files.insert(path.parse().unwrap(), file);
         })
     };
-    refused(&link("/usr/lib/x", "../../../etc/passwd"), "leads out of the system");
-    refused(&link("/usr/lib/x", "/tmp/x"), "nothing is sure below /tmp");
-    refused(&link("/proc/sysrq-trigger", "x"), "belongs below /proc");
-    refused(&link("/usr/lib/libhelper.so.4/x", "y"), "stands below /usr/lib/libhelper.so.4");
-    refused(&link("/usr/lib/", "x"), "no path of a file");
-    refused(&with(&|bundle| bundle.name = "../x".to_owned()), "its name");
+    refused(&link("/usr/lib/x", "../../../etc/passwd"), "escapes the root directory");
+    refused(&link("/usr/lib/x", "/tmp/x"), "is under /tmp, which is not allowed");
+    refused(&link("/proc/sysrq-trigger", "x"), "must not install files under /proc");
+    refused(&link("/usr/lib/libhelper.so.4/x", "y"), "is under /usr/lib/libhelper.so.4");
+    refused(&link("/usr/lib/", "x"), "does not name a file");
+    refused(&with(&|bundle| bundle.name = "../x".to_owned()), "invalid name");
     refused(&with(&|bundle| bundle.packages[0].size = 9 << 30), "more than 8 GiB");
-    refused(&with(&|bundle| bundle.packages.push(bundle.packages[0].clone())), "it is there twice");
-    // A path that is none does not even become a manifest.
+    refused(&with(&|bundle| bundle.packages.push(bundle.packages[0].clone())), "listed twice");
+    // An invalid path is already rejected when the manifest is parsed.
     let text = signed(&good).text.replace("/usr/share/tool/rules", "/usr/../etc/passwd");
     let signatures = vec![sign_bundle("alice", &seed(1), &text).unwrap()];
     let manifest = Versioned::encode(SignedBundle { text, signatures });
@@ -323,7 +323,7 @@ fn what_is_signed_is_checked_all_the_same() {
 
 #[test]
 fn what_is_wrong_with_a_folder_is_told_with_its_line() {
-    let told = |said: &str| match folder::read(filled(said).path(), None, at(0)) {
+    let error_for = |config: &str| match folder::read(filled(config).path(), None, at(0)) {
         Err(FolderError::Wrong { path, line, why }) => {
             (path.file_name().unwrap().to_str().unwrap().to_owned(), line, why)
         }
@@ -337,31 +337,31 @@ fn what_is_wrong_with_a_folder_is_told_with_its_line() {
             "expected one such as 4.1",
         ),
         (format!("{SAID}colour = \"red\"\n"), Some(4), "expected one of"),
-        (format!("{SAID}packages = [\"gone.deb\"]\n"), Some(4), "there is no packages/gone.deb"),
-        (format!("{SAID}[access.\"/usr/lib/gone\"]\nmode = \"0755\"\n"), Some(4), "no file of this bundle"),
-        (format!("{SAID}[floors]\nhelper = \"x y\"\n"), Some(5), "the floor of helper"),
+        (format!("{SAID}packages = [\"gone.deb\"]\n"), Some(4), "packages/gone.deb, which does not exist"),
+        (format!("{SAID}[access.\"/usr/lib/gone\"]\nmode = \"0755\"\n"), Some(4), "not a file of this bundle"),
+        (format!("{SAID}[floors]\nhelper = \"x y\"\n"), Some(5), "invalid floor of helper"),
     ];
-    for (said, line, part) in cases {
-        let (name, at, why) = told(&said);
+    for (config, line, part) in cases {
+        let (name, at, why) = error_for(&config);
         assert_eq!((name.as_str(), at), ("bundle.toml", line), "{why}");
         assert!(why.contains(part), "{part}: {why}");
     }
-    let folder = filled(SAID);
-    put(folder.path(), "packages/helper.rpm", b"x");
-    let error = folder::read(folder.path(), None, at(0)).unwrap_err().to_string();
+    let dir = filled(SAID);
+    put(dir.path(), "packages/helper.rpm", b"x");
+    let error = folder::read(dir.path(), None, at(0)).unwrap_err().to_string();
     assert!(error.contains("packages/helper.rpm: it is no package"), "{error}");
-    std::fs::remove_file(folder.path().join("packages/helper.rpm")).unwrap();
-    std::os::unix::net::UnixListener::bind(folder.path().join("files/socket")).unwrap();
-    let error = folder::read(folder.path(), None, at(0)).unwrap_err().to_string();
-    assert!(error.contains("neither a file nor a link"), "{error}");
+    std::fs::remove_file(dir.path().join("packages/helper.rpm")).unwrap();
+    std::os::unix::net::UnixListener::bind(dir.path().join("files/socket")).unwrap();
+    let error = folder::read(dir.path(), None, at(0)).unwrap_err().to_string();
+    assert!(error.contains("only regular files and symbolic links"), "{error}");
 }
 
-/// Whoever reads a size believes nothing before the bytes are there.
+/// The reader must not trust a declared size before the data has arrived.
 #[test]
 fn a_manifest_takes_no_more_memory_than_it_has_bytes() {
     let first = header(MANIFEST, 8 << 20);
     let mut endless = first.chain(std::io::repeat(b'x').take(1 << 10));
     let error = open(&mut endless).map(|_| ()).unwrap_err().to_string();
-    assert!(error.contains("cut off"), "{error}");
+    assert!(error.contains("truncated"), "{error}");
     refused(&header(MANIFEST, 1 << 40), "does not begin with a manifest");
 }

@@ -1,4 +1,4 @@
-//! Writing a bundle: the same input gives the same bytes.
+//! Writes a bundle. The output is deterministic.
 
 use crate::hashed::hashed;
 use crate::header::{BLOCK, MANIFEST, blob, header, padding};
@@ -6,10 +6,10 @@ use model::ContentHash;
 use model::stored::{SignedBundle, Versioned};
 use std::io::{self, Read, Write};
 
-/// Writes a bundle. `open` hands out the bytes of each hash.
+/// Writes a bundle. `open` returns a reader for the blob with the given hash.
 ///
 /// # Errors
-/// Those of what is read and written; and if what is read is not what was signed, because somebody changed it meanwhile.
+/// Reading or writing fails, or a source file was modified after the manifest was signed.
 pub fn write(
     signed: &SignedBundle,
     out: &mut dyn Write,
@@ -24,7 +24,7 @@ pub fn write(
         out.write_all(&header(&blob(&hash), size))?;
         let mut from = open(&hash)?.take(size.saturating_add(1));
         if hashed(&mut from, &mut |bytes| out.write_all(bytes))? != (hash, size) {
-            return Err(io::Error::other(format!("{hash} was changed while the bundle was made")));
+            return Err(io::Error::other(format!("the file with hash {hash} changed while the bundle was built")));
         }
         out.write_all(&vec![0; padding(size)])?;
     }
