@@ -1,7 +1,7 @@
-//! The loader's cache, `/etc/ld.so.cache`: which file stands for which name.
+//! Parses the dynamic loader's cache, `/etc/ld.so.cache`, which maps library names to files.
 //!
-//! As glibc has written it since 2.2: a head, entries of fixed size, and the names. An older form may
-//! stand before it and is skipped. What does not fit is left out.
+//! The format is the one that glibc has written since 2.2: a header, fixed-size entries, and a string table. A cache
+//! in the older format may precede it and is skipped. Malformed entries are ignored.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 const MAGIC: &[u8] = b"glibc-ld.so.cache1.1";
 const HEAD_BYTES: usize = 48;
 const ENTRY_BYTES: usize = 24;
-/// Real ones have some thousands.
+/// Maximum number of entries read. Real caches have a few thousand.
 const ENTRIES_MAX: usize = 1 << 20;
 
-/// The files of each name, in the order of the cache.
+/// The files for each library name, in cache order.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cache(HashMap<String, Vec<PathBuf>>);
 
@@ -25,7 +25,7 @@ impl Cache {
         for entry in 0..count {
             let Some(entry) = bytes.get(HEAD_BYTES + entry * ENTRY_BYTES..) else { break };
             let capabilities = entry.get(16..ENTRY_BYTES);
-            // One for newer processors only; the plain one has an entry of its own.
+            // Skip hwcaps variants for newer CPUs; the generic library has its own entry.
             if capabilities.is_none_or(|bits| bits.iter().any(|byte| *byte != 0)) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Checks a library together with everything that it needs.
+//! Checks a library together with its transitive dependencies.
 
 use crate::image::{Images, NeededSymbol};
 use crate::loaded_file::LoadedFile;
@@ -8,21 +8,21 @@ use crate::search::Search;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// More problems than this tell nothing that these do not.
+/// Maximum number of problems reported. Further problems add no useful information.
 const PROBLEMS_MAX: usize = 64;
 
 /// The files that a library needs, and the problems that were found.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Check {
-    /// The files that would be loaded, the library first, then breadth first what is needed.
+    /// The files that would be loaded: the library, then its dependencies in breadth-first order.
     pub files: Vec<LoadedFile>,
-    /// What keeps it from being loaded; nothing: it can be.
+    /// The problems that prevent loading; empty if the library can be loaded.
     pub problems: Vec<Problem>,
 }
 
 impl Check {
-    /// Whether it can be loaded.
+    /// Returns whether the library can be loaded.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.problems.is_empty()
@@ -34,17 +34,17 @@ pub fn check(library: &Path) -> Check {
     check_in(&Search::of_this_machine(), None, library)
 }
 
-/// Checks a library as it would be loaded by a program: what the program itself has loaded is there for
-/// the library too, and comes first.
+/// Checks a library as `program` would load it: the objects that the program has already loaded are visible to the
+/// library and take precedence.
 pub fn check_in(search: &Search, program: Option<&Path>, library: &Path) -> Check {
     check_with(search, &Images::default(), program, library)
 }
 
-/// The same, with files that were read for others before.
+/// Like [`check_in`], but reuses the files already parsed in `images`.
 pub fn check_with(search: &Search, images: &Images, program: Option<&Path>, library: &Path) -> Check {
     let mut scope = Scope::new(search, images);
     if let Some(program) = program {
-        // A program that runs has what it needs; only what it brings along is of interest.
+        // A running program's dependencies are satisfied; only the objects that it loads matter here.
         scope.load(program);
         scope.problems.clear();
         scope.as_it_is();
@@ -52,9 +52,9 @@ pub fn check_with(search: &Search, images: &Images, program: Option<&Path>, libr
     let begin = scope.all.len();
     scope.load(library);
     let mut problems = std::mem::take(&mut scope.problems);
-    for asker in scope.all.iter().skip(begin) {
-        let missing = versions(&scope, asker, &mut problems);
-        symbols(&scope, asker, &missing, &mut problems);
+    for dependent in scope.all.iter().skip(begin) {
+        let missing = versions(&scope, dependent, &mut problems);
+        symbols(&scope, dependent, &missing, &mut problems);
     }
     if problems.len() > PROBLEMS_MAX {
         let count = problems.len() - PROBLEMS_MAX;
@@ -73,14 +73,14 @@ fn version_of(loaded: &Loaded) -> Version {
     }
 }
 
-/// Needed versions that are not there, by library and version.
+/// The required symbol versions that are missing, as (library, version).
 type Missing = BTreeSet<(String, String)>;
 
-fn versions(scope: &Scope<'_>, asker: &Loaded, problems: &mut Vec<Problem>) -> Missing {
+fn versions(scope: &Scope<'_>, dependent: &Loaded, problems: &mut Vec<Problem>) -> Missing {
     let mut missing = Missing::new();
-    for need in asker.image.needs.iter().filter(|need| !need.weak) {
+    for need in dependent.image.needs.iter().filter(|need| !need.weak) {
         let Some(library) = scope.named(&need.library) else { continue };
-        // One that defines no version at all passes here; its symbols may not.
+        // A library without version definitions passes this check, but may fail the symbol check.
         if library.image.versions.is_empty() || library.image.versions.contains(&need.version) {
             continue;
         }
@@ -88,51 +88,51 @@ fn versions(scope: &Scope<'_>, asker: &Loaded, problems: &mut Vec<Problem>) -> M
             let wants = |wanted: &&NeededSymbol| wanted.version.as_ref() == Some(need);
             problems.push(Problem::MissingVersion {
                 library: need.library.clone(),
-                needed_by: asker.found.path.clone(),
+                needed_by: dependent.found.path.clone(),
                 expected: need.version.clone(),
                 found: version_of(library),
-                symbols: asker.image.undefined.iter().filter(wants).map(|it| it.symbol.clone()).collect(),
+                symbols: dependent.image.undefined.iter().filter(wants).map(|needed| needed.symbol.clone()).collect(),
             });
         }
     }
     missing
 }
 
-fn symbols(scope: &Scope<'_>, asker: &Loaded, missing: &Missing, problems: &mut Vec<Problem>) {
-    for wanted in &asker.image.undefined {
+fn symbols(scope: &Scope<'_>, dependent: &Loaded, missing: &Missing, problems: &mut Vec<Problem>) {
+    for wanted in &dependent.image.undefined {
         let needed = wanted.version.as_ref();
-        let is_told = needed.is_some_and(|need| {
+        let is_reported = needed.is_some_and(|need| {
             missing.contains(&(need.library.clone(), need.version.clone()))
-                // That the library is nowhere has been told.
+                // The missing library has already been reported.
                 || scope.named(&need.library).is_none()
         });
-        let defined = || scope.all.iter().any(|it| it.image.defines(wanted, |name| it.is_named(name)));
-        if is_told || defined() {
+        let defined = || scope.all.iter().any(|loaded| loaded.image.defines(wanted, |name| loaded.is_named(name)));
+        if is_reported || defined() {
             continue;
         }
-        let lacks_libraries = asker.image.needed.iter().any(|name| scope.named(name).is_none());
+        let lacks_libraries = dependent.image.needed.iter().any(|name| scope.named(name).is_none());
         if needed.is_none() && lacks_libraries {
-            // It is as likely as not in the one that is missing, which has been told.
+            // The symbol may well be in the missing library, which has already been reported.
             continue;
         }
         let found = match needed {
             Some(need) => scope.named(&need.library).into_iter().map(version_of).collect(),
-            None => candidates(scope, asker),
+            None => candidates(scope, dependent),
         };
         problems.push(Problem::MissingSymbol {
             symbol: wanted.symbol.clone(),
-            needed_by: asker.found.path.clone(),
+            needed_by: dependent.found.path.clone(),
             expected: needed.map(|need| (need.library.clone(), need.version.clone())),
             found,
         });
     }
 }
 
-/// The libraries among which one should define a symbol without a version. What belongs to the C library
-/// gives all its symbols versions, so it is none of them.
-fn candidates(scope: &Scope<'_>, asker: &Loaded) -> Vec<Version> {
-    let gives_versions_to_all =
-        |it: &Loaded| it.image.versions.iter().any(|version| version == "GLIBC_PRIVATE");
-    let needed = asker.image.needed.iter().filter_map(|name| scope.named(name));
-    needed.filter(|it| !gives_versions_to_all(it)).map(version_of).collect()
+/// Returns the libraries that could be expected to define an unversioned symbol. The libraries of glibc are excluded,
+/// because they version all of their symbols.
+fn candidates(scope: &Scope<'_>, dependent: &Loaded) -> Vec<Version> {
+    let is_glibc =
+        |loaded: &Loaded| loaded.image.versions.iter().any(|version| version == "GLIBC_PRIVATE");
+    let needed = dependent.image.needed.iter().filter_map(|name| scope.named(name));
+    needed.filter(|loaded| !is_glibc(loaded)).map(version_of).collect()
 }

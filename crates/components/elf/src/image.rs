@@ -1,7 +1,6 @@
 //! An ELF file: the libraries and symbols that it needs, and the symbols that it defines.
 //!
-//! Read by way of the program headers, as the loader does, not of the section headers, which a file need
-//! not have and which may say something else.
+//! Files are read through the program headers, as the loader does. Section headers are optional and may disagree.
 
 mod read;
 mod symbols;
@@ -13,20 +12,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What is wrong with a program that is linked statically: nothing loads it, and it needs nothing.
+/// The parse error for a statically linked program, which has no loader and no dependencies.
 pub const NO_DYNAMIC_TABLE: &str = "it has no dynamic table";
 
-/// What is read of a file at most. The largest library that Debian ships has 150 MiB.
+/// Maximum size of a file that is read. The largest library that Debian ships has 150 MiB.
 const FILE_MAX_BYTES: u64 = 512 << 20;
 
-/// For what a file was built.
+/// The architecture for which a file was built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Machine {
-    /// Pointers of 64 bits, or of 32.
+    /// Whether the ELF class is 64-bit rather than 32-bit.
     pub is_64: bool,
-    /// The most significant byte first, or last.
+    /// Whether the byte order is big-endian.
     pub big_endian: bool,
-    /// The number of the processor family in the ELF standard.
+    /// The `e_machine` value of the ELF header.
     pub number: u16,
 }
 
@@ -52,15 +51,15 @@ impl fmt::Display for Machine {
     }
 }
 
-/// Files that were read, so that those that many need are read once.
+/// A cache of parsed files, so that a shared dependency is read only once.
 #[derive(Debug, Default)]
 pub struct Images(RefCell<HashMap<PathBuf, Arc<Image>>>);
 
 impl Images {
-    /// A file, read at the first question. Whoever wants to know of changes takes a new collection.
+    /// Returns a file, parsing it on first use. Entries are never invalidated: use a new cache to see changes.
     ///
     /// # Errors
-    /// As [`Image::read`]; it is tried again at the next question.
+    /// See [`Image::read`]. Errors are not cached.
     pub fn get(&self, path: &Path) -> Result<Arc<Image>, ImageError> {
         if let Some(image) = self.0.borrow().get(path) {
             return Ok(image.clone());
@@ -71,63 +70,63 @@ impl Images {
     }
 }
 
-/// The reasons for which a file cannot be loaded as a library.
+/// The reason why a file cannot be loaded as a library.
 #[derive(Debug)]
 pub enum ImageError {
-    /// It cannot be read.
+    /// The file cannot be read.
     Unreadable(io::Error),
-    /// It is something else, or cut off: what is wrong with it.
+    /// The file is not a dynamic ELF object, or is truncated. Keep the text stable: baselines store it.
     NotElf(String),
 }
 
 /// The libraries and symbols that a file needs, and the symbols that it defines.
 #[derive(Debug, Clone)]
 pub struct Image {
-    /// For what it was built.
+    /// The target architecture.
     pub machine: Machine,
-    /// The program that loads it, where it is a program: the dynamic loader.
+    /// `PT_INTERP`: the dynamic loader, if the file is a program.
     pub interpreter: Option<String>,
-    /// The name under which it wants to be needed.
+    /// `DT_SONAME`: the name by which other files refer to this library.
     pub soname: Option<String>,
-    /// The libraries that it needs.
+    /// `DT_NEEDED`: the required libraries.
     pub needed: Vec<String>,
-    /// Where they are looked for before all else; only if there is no `runpath`.
+    /// `DT_RPATH`: directories that are searched first. Ignored if `runpath` is set.
     pub rpath: Option<String>,
-    /// Where they are looked for.
+    /// `DT_RUNPATH`: directories that are searched for direct dependencies.
     pub runpath: Option<String>,
-    /// The versions that it needs.
+    /// The required symbol versions.
     pub(crate) needs: Vec<NeededVersion>,
-    /// The versions that it defines.
+    /// The defined symbol versions.
     pub(crate) versions: Vec<String>,
-    /// Whether its symbols have versions at all.
+    /// Whether the file has a symbol version table.
     pub(crate) is_versioned: bool,
     pub(crate) undefined: Vec<NeededSymbol>,
     pub(crate) defined: HashMap<String, Vec<Definition>>,
 }
 
-/// A version that must be in another library.
+/// A symbol version that another library must define.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NeededVersion {
     /// The library, as in [`Image::needed`].
     pub(crate) library: String,
     pub(crate) version: String,
-    /// It may be missing.
+    /// Whether the version is optional (`VER_FLG_WEAK`).
     pub(crate) weak: bool,
 }
 
-/// A symbol that must be defined by somebody.
+/// An undefined symbol that another object must define.
 #[derive(Debug, Clone)]
 pub(crate) struct NeededSymbol {
     pub(crate) symbol: String,
-    /// The library and the version, where they are given.
+    /// The required library and version, if the reference is versioned.
     pub(crate) version: Option<NeededVersion>,
 }
 
-/// A symbol that is defined.
+/// A symbol definition.
 #[derive(Debug, Clone)]
 pub(crate) struct Definition {
     pub(crate) version: Option<String>,
-    /// Only for those who ask for this very version.
+    /// Whether the definition matches only references to exactly this version.
     pub(crate) hidden: bool,
 }
 
@@ -135,33 +134,33 @@ impl Image {
     /// Reads a file.
     ///
     /// # Errors
-    /// If it cannot be read, or is no ELF file with what a library has.
+    /// The file cannot be read, or is not a dynamically linked ELF object.
     pub fn read(path: &Path) -> Result<Self, ImageError> {
-        let about = std::fs::metadata(path).map_err(ImageError::Unreadable)?;
-        if !about.is_file() {
+        let metadata = std::fs::metadata(path).map_err(ImageError::Unreadable)?;
+        if !metadata.is_file() {
             return Err(ImageError::NotElf("it is not a regular file".to_owned()));
         }
-        if about.len() > FILE_MAX_BYTES {
-            return Err(ImageError::NotElf(format!("it has {} bytes, more than any library", about.len())));
+        if metadata.len() > FILE_MAX_BYTES {
+            return Err(ImageError::NotElf(format!("it has {} bytes, more than any library", metadata.len())));
         }
         Self::parse(&std::fs::read(path).map_err(ImageError::Unreadable)?)
     }
 
-    /// Reads the bytes of a file.
+    /// Parses the contents of a file.
     ///
     /// # Errors
-    /// If they are no ELF file with what a library has.
+    /// The bytes are not a dynamically linked ELF object.
     pub fn parse(bytes: &[u8]) -> Result<Self, ImageError> {
         read::parse(bytes).map_err(ImageError::NotElf)
     }
 
-    /// The versions of symbols that it defines, in its own order.
+    /// Returns the defined symbol versions, in file order.
     #[must_use]
     pub fn versions(&self) -> &[String] {
         &self.versions
     }
 
-    /// The symbols that it defines, in no order: each with its version behind an `@`, where it has one.
+    /// Returns the defined symbols in arbitrary order, as `name` or `name@version`.
     pub fn symbols(&self) -> impl Iterator<Item = String> {
         self.defined.iter().flat_map(|(name, definitions)| {
             definitions.iter().map(move |definition| match &definition.version {
@@ -171,7 +170,7 @@ impl Image {
         })
     }
 
-    /// The machine alone, for which the first bytes are enough.
+    /// Reads only the architecture, from the first 20 bytes of a file.
     pub(crate) fn machine_of(path: &Path) -> io::Result<Option<Machine>> {
         use std::io::Read as _;
         let mut head = Vec::new();
@@ -181,12 +180,12 @@ impl Image {
         Ok(read::machine(&head))
     }
 
-    /// Whether a definition in this file is what somebody wants; the loader's own rules.
+    /// Returns whether this file satisfies a symbol reference, by the dynamic loader's rules.
     pub(crate) fn defines(&self, wanted: &NeededSymbol, is_named: impl Fn(&str) -> bool) -> bool {
         let Some(definitions) = self.defined.get(&wanted.symbol) else { return false };
         definitions.iter().any(|definition| match &wanted.version {
-            // The loader takes a symbol without versions for one with, except from the very library that
-            // was said to have the version: there it gives up the whole process.
+            // The loader accepts an unversioned definition for a versioned reference, except in the library that
+            // the reference names: in that case it aborts the process.
             Some(wanted) if !self.is_versioned => !is_named(&wanted.library),
             Some(wanted) => match &definition.version {
                 Some(version) => *version == wanted.version,

@@ -1,19 +1,18 @@
 //! Checks whether a shared library can be loaded on this machine, without loading it.
 //!
-//! Loading runs code: constructors, and whatever they start. So before a plug-in's library is loaded
-//! into a process, its file is read, and the files that it needs, as the dynamic loader would find them:
+//! Loading a library runs its constructors and any code that they start. Before a plug-in is loaded into a process,
+//! its file and its dependencies are therefore parsed, and resolved as the dynamic loader would resolve them:
 //!
-//! * `search` finds a needed library where the loader would: run paths, the loader's cache (or, where
-//!   there is none, the folders of `ld.so.conf`), the standard folders.
-//! * `image` reads what a file needs and defines. Its reader is told nothing but bytes, and whatever
-//!   these are it neither panics nor reads for ever.
-//! * `check` puts the files together: needed libraries, needed versions of symbols, needed symbols,
-//!   also those without a version, which a replaced library may lack while all versions are there.
+//! * `search` locates a library: run paths, the loader's cache (or, if there is none, the directories in
+//!   `ld.so.conf`), then the standard directories.
+//! * `image` parses what a file needs and defines. The parser takes only bytes; it terminates without a panic on any
+//!   input.
+//! * `check` resolves the required libraries, symbol versions and symbols. This includes unversioned symbols, which a
+//!   replaced library may lack even though all versions are present.
 //!
-//! What the loader does and this does not: it lets `LD_PRELOAD` and `LD_AUDIT` change everything, and
-//! prefers variants for newer processors (`glibc-hwcaps`), which are built from the same source.
-//! `LD_LIBRARY_PATH` is not looked at either, because it is that of whoever asks, not of the process
-//! that will load the library; [`Search`] takes such folders where they are meant.
+//! Unlike the loader, this crate ignores `LD_PRELOAD`, `LD_AUDIT`, and variants for newer CPUs (`glibc-hwcaps`), which
+//! are built from the same source. It also ignores `LD_LIBRARY_PATH`, because the caller's value is not that of the
+//! process that will load the library; pass such directories to [`Search`] explicitly.
 
 mod cache;
 mod check;

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 /// A file that would be loaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadedFile {
-    /// As it was asked for: the name that another file needs, or the path that was given.
+    /// The requested name: a `DT_NEEDED` entry, or the path given by the caller.
     pub name: String,
-    /// Where it is, as the loader would write it.
+    /// The path that the loader would use.
     pub path: PathBuf,
-    /// The file at the end of the links there. Its name often tells a version that nothing in it does.
+    /// The path with symbolic links resolved. Its file name often shows a version that the contents do not.
     pub real_path: PathBuf,
-    /// Who asked for it first; nobody, for the one that is checked.
+    /// The first file that required this one; `None` for the file being checked.
     pub needed_by: Option<PathBuf>,
 }

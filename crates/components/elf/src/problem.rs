@@ -1,17 +1,20 @@
-//! Problems that keep a library from being loaded, as sentences that name the files and symbols.
+//! Problems that prevent a library from being loaded.
+//!
+//! The `Display` text, including the parser's reasons, must stay stable. Signed baselines store it as their known
+//! problems, and nodes compare it verbatim: a reworded problem would count as a new one.
 
 use crate::image::Machine;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// A version of a library as far as its file tells one.
+/// The version of a library, as far as its file reveals it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version {
-    /// The file itself, at the end of all links.
+    /// The path with symbolic links resolved.
     pub file: PathBuf,
-    /// The name under which it wants to be needed.
+    /// The library's `DT_SONAME`.
     pub soname: Option<String>,
-    /// The versions of symbols that it defines.
+    /// The symbol versions that the library defines.
     pub defines: Vec<String>,
 }
 
@@ -27,19 +30,19 @@ impl fmt::Display for Version {
     }
 }
 
-/// What keeps a library from being loaded.
+/// A problem that prevents a library from being loaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Problem {
-    /// A needed library is nowhere.
+    /// A required library was not found.
     MissingLibrary {
-        /// Its name.
+        /// Name of the library.
         library: String,
         /// The file that needs it.
         needed_by: PathBuf,
     },
-    /// A needed library is there, but not in the version that is needed.
+    /// A required library does not define a required symbol version.
     MissingVersion {
-        /// Its name.
+        /// Name of the library.
         library: String,
         /// The file that needs it.
         needed_by: PathBuf,
@@ -50,39 +53,38 @@ pub enum Problem {
         /// The symbols that are needed in that version.
         symbols: Vec<String>,
     },
-    /// A needed symbol is nowhere.
+    /// No library defines a required symbol.
     MissingSymbol {
         /// The missing symbol.
         symbol: String,
         /// The file that needs it.
         needed_by: PathBuf,
-        /// The library that should define it, and the version, where the file says so. Symbols without
-        /// a version are wanted of anybody.
+        /// The library and version that a versioned reference names. Any library may define an unversioned symbol.
         expected: Option<(String, String)>,
-        /// The libraries in which it should be: those that the file needs, without the C library's own.
+        /// The libraries expected to define it: the named one, or else the direct dependencies other than glibc.
         found: Vec<Version>,
     },
-    /// Only files for another machine are there.
+    /// The library was found only for another architecture.
     WrongMachine {
-        /// The first of them.
+        /// The first such file.
         library: PathBuf,
         /// The file that needs it.
         needed_by: Option<PathBuf>,
-        /// What can be loaded here.
+        /// The architecture of this machine.
         expected: Machine,
-        /// For what it is.
+        /// The architecture of the file.
         found: Machine,
     },
-    /// It is no library, or is damaged.
+    /// The file is not a library, or is corrupt.
     NotElf {
         /// The file.
         library: PathBuf,
         /// The file that needs it.
         needed_by: Option<PathBuf>,
-        /// What is wrong with it.
+        /// The parse error.
         reason: String,
     },
-    /// It cannot be read.
+    /// The file cannot be read.
     Unreadable {
         /// The file.
         library: PathBuf,
@@ -91,29 +93,29 @@ pub enum Problem {
         /// The reason.
         reason: String,
     },
-    /// There is more than is worth telling.
+    /// Further problems were omitted.
     More {
-        /// How many problems were left out, or libraries not read.
+        /// The number of omitted problems or unread libraries.
         count: usize,
     },
 }
 
 impl Problem {
-    /// The library that is to be mended: its name, or the file.
+    /// Returns the name or path of the library to repair.
     #[must_use]
     pub fn library(&self) -> Option<String> {
-        let of = |path: &Path| Some(path.display().to_string());
+        let to_text = |path: &Path| Some(path.display().to_string());
         match self {
             Self::MissingLibrary { library, .. } => Some(library.clone()),
-            Self::MissingVersion { found, .. } => of(&found.file),
+            Self::MissingVersion { found, .. } => to_text(&found.file),
             Self::MissingSymbol { found, expected, needed_by, .. } => match (found.first(), expected) {
-                (Some(first), _) => of(&first.file),
+                (Some(first), _) => to_text(&first.file),
                 (None, Some((library, _))) => Some(library.clone()),
-                (None, None) => of(needed_by),
+                (None, None) => to_text(needed_by),
             },
             Self::WrongMachine { library, .. }
             | Self::NotElf { library, .. }
-            | Self::Unreadable { library, .. } => of(library),
+            | Self::Unreadable { library, .. } => to_text(library),
             Self::More { .. } => None,
         }
     }
@@ -165,7 +167,7 @@ fn files(found: &[Version]) -> String {
     }
 }
 
-/// The first few of a list.
+/// Formats the last five items of a list, and the number of omitted items.
 fn some(words: &[String]) -> String {
     const SHOWN: usize = 5;
     let shown = words.iter().rev().take(SHOWN).rev().map(String::as_str).collect::<Vec<_>>().join(", ");

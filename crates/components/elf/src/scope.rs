@@ -1,4 +1,4 @@
-//! The files that would be in one process, in the loader's order.
+//! The lookup scope: the files that one process would load, in load order.
 
 use crate::image::{Image, ImageError, Images};
 use crate::loaded_file::LoadedFile;
@@ -8,19 +8,19 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Real closures have some dozens, a desktop's largest program some hundreds.
+/// Maximum number of files loaded. Typical programs have a few dozen, the largest desktop programs a few hundred.
 const FILES_MAX: usize = 1_024;
 
 /// A file in the process.
 pub(crate) struct Loaded {
     pub(crate) found: LoadedFile,
     pub(crate) image: Arc<Image>,
-    /// By whom it was asked for, as a place in [`Scope::all`].
+    /// Index in [`Scope::all`] of the file that required this one.
     parent: Option<usize>,
 }
 
 impl Loaded {
-    /// Whether it is meant by a needed name.
+    /// Returns whether this file satisfies the `DT_NEEDED` entry `name`.
     pub(crate) fn is_named(&self, name: &str) -> bool {
         self.found.name == name || self.image.soname.as_deref() == Some(name)
     }
@@ -31,7 +31,7 @@ pub(crate) struct Scope<'s> {
     images: &'s Images,
     pub(crate) all: Vec<Loaded>,
     pub(crate) problems: Vec<Problem>,
-    /// Names that were looked for in vain.
+    /// Names that could not be resolved.
     missed: BTreeSet<String>,
 }
 
@@ -40,17 +40,17 @@ impl<'s> Scope<'s> {
         Self { search, images, all: Vec::new(), problems: Vec::new(), missed: BTreeSet::new() }
     }
 
-    /// What was missed so far is looked for anew.
+    /// Forgets the unresolved names, so that they are searched for again.
     pub(crate) fn as_it_is(&mut self) {
         self.missed.clear();
     }
 
-    /// The file that is meant by a needed name.
+    /// Returns the loaded file that satisfies the `DT_NEEDED` entry `name`.
     pub(crate) fn named(&self, name: &str) -> Option<&Loaded> {
         self.all.iter().find(|loaded| loaded.is_named(name))
     }
 
-    /// Loads a file, and breadth first all that it needs.
+    /// Loads a file, then its dependencies in breadth-first order.
     pub(crate) fn load(&mut self, path: &Path) {
         let mut at = self.all.len();
         self.add(path.to_string_lossy().into_owned(), path.to_owned(), None);
@@ -85,17 +85,17 @@ impl<'s> Scope<'s> {
         }
     }
 
-    /// The line of those who asked, the first one first.
+    /// Returns the chain of dependents from the root to `last`.
     fn askers(&self, last: usize) -> Vec<Asker<'_>> {
-        let mut line = Vec::new();
+        let mut chain = Vec::new();
         let mut at = Some(last);
         while let Some(loaded) = at.and_then(|at| self.all.get(at)) {
             let (rpath, runpath) = (loaded.image.rpath.as_deref(), loaded.image.runpath.as_deref());
-            line.push(Asker { path: &loaded.found.path, rpath, runpath });
+            chain.push(Asker { path: &loaded.found.path, rpath, runpath });
             at = loaded.parent;
         }
-        line.reverse();
-        line
+        chain.reverse();
+        chain
     }
 
     fn wrong_machine(&mut self, library: PathBuf, needed_by: Option<PathBuf>, found: crate::Machine) {

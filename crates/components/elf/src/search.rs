@@ -1,19 +1,18 @@
 //! Finds a needed library by the dynamic loader's rules (`man 8 ld.so`).
 //!
-//! For a name without a slash: the run paths of who needs it; folders that were given; the loader's
-//! cache; the standard folders. Run paths come in an old form, which also holds for what a library
-//! needs in turn, and in a new form, which does not, and which comes after the folders given. A file for
-//! another machine is passed over, as the loader does.
+//! A name without a slash is searched for in `DT_RPATH`, the explicit library path, `DT_RUNPATH`, the loader's cache,
+//! and the standard directories, in that order. `DT_RPATH` also applies to indirect dependencies; `DT_RUNPATH` does
+//! not. Like the loader, the search skips files for another architecture.
 
 use crate::cache::Cache;
 use crate::image::{Image, Machine};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Files of configuration that are read; each may include others.
+/// Maximum number of `ld.so.conf` files read; each may include others.
 const CONF_FILES_MAX: usize = 256;
 
-/// The places of a machine.
+/// The library search configuration of a machine.
 #[derive(Debug, Clone)]
 pub struct Search {
     library_path: Vec<PathBuf>,
@@ -33,41 +32,41 @@ pub(crate) struct Asker<'a> {
 /// The result of a search for a name.
 pub(crate) enum Answer {
     At(PathBuf),
-    /// Only files for other machines: the first of them.
+    /// Only files for other architectures were found; this is the first.
     WrongMachine(PathBuf, Machine),
     Nowhere,
 }
 
 impl Search {
-    /// Where this machine's loader looks for what a process like this one needs.
+    /// Returns the search configuration that this machine's loader uses for a process of this architecture.
     #[must_use]
     pub fn of_this_machine() -> Self {
         Self::with_cache(std::fs::read("/etc/ld.so.cache").ok().and_then(|bytes| Cache::parse(&bytes)))
     }
 
-    /// Where it would look if its cache were made anew: by the configuration, out of which that is made.
+    /// Returns the configuration that would apply after `ldconfig`: based on `ld.so.conf` instead of the cache.
     #[must_use]
     pub fn without_cache() -> Self {
         Self::with_cache(None)
     }
 
     fn with_cache(cache: Option<Cache>) -> Self {
-        let mut folders = Vec::new();
+        let mut dirs = Vec::new();
         if cache.is_none() {
-            // Where there is a cache, a library that is not in it is not found by the loader either.
+            // Only without a cache: if there is one, the loader does not search these directories either.
             let mut seen = BTreeSet::new();
-            configured(Path::new("/etc/ld.so.conf"), &mut folders, &mut seen);
+            configured(Path::new("/etc/ld.so.conf"), &mut dirs, &mut seen);
         }
         let triplet = format!("{}-linux-gnu", std::env::consts::ARCH);
         for base in ["/lib", "/usr/lib"] {
-            folders.push(Path::new(base).join(&triplet));
+            dirs.push(Path::new(base).join(&triplet));
         }
-        folders.extend(["/lib64", "/usr/lib64", "/lib", "/usr/lib"].map(PathBuf::from));
+        dirs.extend(["/lib64", "/usr/lib64", "/lib", "/usr/lib"].map(PathBuf::from));
         let machine = Image::machine_of(Path::new("/proc/self/exe")).ok().flatten();
-        Self { library_path: Vec::new(), cache, folders, machine }
+        Self { library_path: Vec::new(), cache, folders: dirs, machine }
     }
 
-    /// The first file of that name, without regard to who needs it.
+    /// Returns the first file with this name, ignoring run paths.
     #[must_use]
     pub fn first(&self, name: &str) -> Option<PathBuf> {
         match self.find(name, &[]) {
@@ -76,31 +75,30 @@ impl Search {
         }
     }
 
-    /// The folders of which one that comes before that of this file could hide it, and that one; empty, if it is in
-    /// none of them.
+    /// Returns the search directories up to and including that of `file`, in which another file could shadow it.
+    /// Empty if `file` is not in a search directory.
     #[must_use]
     pub fn folders_before(&self, file: &Path) -> Vec<PathBuf> {
-        let real = |folder: &Path| std::fs::canonicalize(folder).ok();
+        let real = |dir: &Path| std::fs::canonicalize(dir).ok();
         let Some(wanted) = file.parent().and_then(real) else { return Vec::new() };
-        let folders: Vec<PathBuf> = self.folders.iter().filter_map(|folder| real(folder)).collect();
-        let place = folders.iter().position(|folder| *folder == wanted);
-        place.map(|place| folders[..=place].to_vec()).unwrap_or_default()
+        let dirs: Vec<PathBuf> = self.folders.iter().filter_map(|dir| real(dir)).collect();
+        let index = dirs.iter().position(|dir| *dir == wanted);
+        index.map(|index| dirs[..=index].to_vec()).unwrap_or_default()
     }
 
-    /// With these folders before the cache and the standard folders, as `LD_LIBRARY_PATH` would have it.
+    /// Searches these directories before the cache and the standard directories, like `LD_LIBRARY_PATH`.
     #[must_use]
     pub fn with_library_path(self, library_path: Vec<PathBuf>) -> Self {
         Self { library_path, ..self }
     }
 
-    /// For what files have to be built.
+    /// Returns the architecture that files must match.
     pub(crate) fn machine(&self) -> Option<Machine> {
         self.machine
     }
 
-    /// Looks for a library that the last of these askers needs; each but the first was needed by the
-    /// one before it.
-    pub(crate) fn find(&self, name: &str, askers: &[Asker<'_>]) -> Answer {
+    /// Searches for a library that the last of `dependents` needs. Each of them is a dependency of the previous one.
+    pub(crate) fn find(&self, name: &str, dependents: &[Asker<'_>]) -> Answer {
         let mut wrong = None;
         let mut fits = |file: &Path| match Image::machine_of(file) {
             Ok(Some(machine)) if self.machine.is_some_and(|ours| ours != machine) => {
@@ -108,17 +106,17 @@ impl Search {
                 false
             }
             Ok(_) => file.is_file(),
-            // It is there: the loader stops at it and fails, and so does who reads it next.
+            // The file exists, so the loader would stop at it and fail. The caller's read fails in the same way.
             Err(error) => error.kind() == std::io::ErrorKind::PermissionDenied,
         };
         let found = if name.contains('/') {
-            let asker = askers.last().map_or(Path::new("/"), |asker| asker.path);
-            Some(expand(name, asker)).filter(|file| fits(file))
+            let dependent = dependents.last().map_or(Path::new("/"), |dependent| dependent.path);
+            Some(expand(name, dependent)).filter(|file| fits(file))
         } else {
-            let folders = self.before_the_cache(askers);
+            let dirs = self.before_the_cache(dependents);
             let cached = self.cache.iter().flat_map(|cache| cache.files(name)).map(Path::to_owned);
-            let standard = self.folders.iter().map(|folder| folder.join(name));
-            folders.iter().map(|folder| folder.join(name)).chain(cached).chain(standard).find(|it| fits(it))
+            let standard = self.folders.iter().map(|dir| dir.join(name));
+            dirs.iter().map(|dir| dir.join(name)).chain(cached).chain(standard).find(|file| fits(file))
         };
         match (found, wrong) {
             (Some(path), _) => Answer::At(path),
@@ -127,40 +125,40 @@ impl Search {
         }
     }
 
-    fn before_the_cache(&self, askers: &[Asker<'_>]) -> Vec<PathBuf> {
-        let mut folders = Vec::new();
-        let split = |paths: &str, asker: &Path| -> Vec<PathBuf> {
-            paths.split(':').filter(|part| !part.is_empty()).map(|part| expand(part, asker)).collect()
+    fn before_the_cache(&self, dependents: &[Asker<'_>]) -> Vec<PathBuf> {
+        let mut dirs = Vec::new();
+        let split = |paths: &str, dependent: &Path| -> Vec<PathBuf> {
+            paths.split(':').filter(|part| !part.is_empty()).map(|part| expand(part, dependent)).collect()
         };
-        let own = askers.last();
+        let own = dependents.last();
         if own.is_some_and(|own| own.runpath.is_none()) {
-            for asker in askers.iter().rev().filter(|asker| asker.runpath.is_none()) {
-                folders.extend(asker.rpath.map(|paths| split(paths, asker.path)).unwrap_or_default());
+            for dependent in dependents.iter().rev().filter(|dependent| dependent.runpath.is_none()) {
+                dirs.extend(dependent.rpath.map(|paths| split(paths, dependent.path)).unwrap_or_default());
             }
         }
-        folders.extend(self.library_path.iter().cloned());
+        dirs.extend(self.library_path.iter().cloned());
         if let Some((own, paths)) = own.and_then(|own| Some((own, own.runpath?))) {
-            folders.extend(split(paths, own.path));
+            dirs.extend(split(paths, own.path));
         }
-        folders
+        dirs
     }
 }
 
-/// A path with the loader's variables filled in.
-fn expand(path: &str, asker: &Path) -> PathBuf {
-    let real = std::fs::canonicalize(asker);
-    let origin = real.as_deref().unwrap_or(asker).parent().unwrap_or(Path::new("/")).to_string_lossy();
-    let library_folder = format!("lib/{}-linux-gnu", std::env::consts::ARCH);
+/// Expands the loader's variables `$ORIGIN`, `$LIB` and `$PLATFORM` in a path.
+fn expand(path: &str, dependent: &Path) -> PathBuf {
+    let real = std::fs::canonicalize(dependent);
+    let origin = real.as_deref().unwrap_or(dependent).parent().unwrap_or(Path::new("/")).to_string_lossy();
+    let library_dir = format!("lib/{}-linux-gnu", std::env::consts::ARCH);
     let fill = |path: String, name: &str, value: &str| {
         path.replace(&format!("${{{name}}}"), value).replace(&format!("${name}"), value)
     };
     let path = fill(path.to_owned(), "ORIGIN", &origin);
-    let path = fill(path, "LIB", &library_folder);
+    let path = fill(path, "LIB", &library_dir);
     PathBuf::from(fill(path, "PLATFORM", std::env::consts::ARCH))
 }
 
-/// The folders that a file of the loader's configuration names, and those that it includes.
-fn configured(file: &Path, folders: &mut Vec<PathBuf>, seen: &mut BTreeSet<PathBuf>) {
+/// Collects the directories listed in an `ld.so.conf` file and in the files that it includes.
+fn configured(file: &Path, dirs: &mut Vec<PathBuf>, seen: &mut BTreeSet<PathBuf>) {
     let Ok(real) = std::fs::canonicalize(file) else { return };
     if seen.len() >= CONF_FILES_MAX || !seen.insert(real) {
         return;
@@ -171,22 +169,22 @@ fn configured(file: &Path, folders: &mut Vec<PathBuf>, seen: &mut BTreeSet<PathB
         if let Some(pattern) = line.strip_prefix("include").filter(|rest| rest.starts_with([' ', '\t'])) {
             let base = file.parent().unwrap_or(Path::new("/"));
             for included in matching(&base.join(pattern.trim())) {
-                configured(&included, folders, seen);
+                configured(&included, dirs, seen);
             }
         } else if line.starts_with('/') {
-            folders.push(PathBuf::from(line));
+            dirs.push(PathBuf::from(line));
         }
     }
 }
 
-/// The files that a pattern means whose last part may hold one asterisk, as in `/etc/ld.so.conf.d/*.conf`.
+/// Expands a pattern whose last component may contain one asterisk, such as `/etc/ld.so.conf.d/*.conf`.
 fn matching(pattern: &Path) -> Vec<PathBuf> {
-    let (Some(folder), Some(name)) = (pattern.parent(), pattern.file_name().and_then(|name| name.to_str()))
+    let (Some(dir), Some(name)) = (pattern.parent(), pattern.file_name().and_then(|name| name.to_str()))
     else {
         return Vec::new();
     };
     let Some((begin, end)) = name.split_once('*') else { return vec![pattern.to_owned()] };
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let fits = |path: &PathBuf| {
         path.file_name()
             .and_then(|name| name.to_str())
@@ -203,21 +201,21 @@ mod tests {
 
     #[test]
     fn configuration_is_followed_into_what_it_includes_and_not_in_circles() {
-        let folder = tempfile::tempdir().unwrap();
-        let main = folder.path().join("ld.so.conf");
-        std::fs::create_dir(folder.path().join("d")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let main = dir.path().join("ld.so.conf");
+        std::fs::create_dir(dir.path().join("d")).unwrap();
         std::fs::write(&main, "# words\n/opt/a # why\ninclude d/*.conf\n/opt/z\n").unwrap();
-        std::fs::write(folder.path().join("d/1.conf"), "/opt/b\ninclude ../ld.so.conf\n").unwrap();
-        std::fs::write(folder.path().join("d/2.txt"), "/opt/never\n").unwrap();
-        let mut folders = Vec::new();
-        configured(&main, &mut folders, &mut BTreeSet::new());
-        assert_eq!(folders, ["/opt/a", "/opt/b", "/opt/z"].map(PathBuf::from));
+        std::fs::write(dir.path().join("d/1.conf"), "/opt/b\ninclude ../ld.so.conf\n").unwrap();
+        std::fs::write(dir.path().join("d/2.txt"), "/opt/never\n").unwrap();
+        let mut dirs = Vec::new();
+        configured(&main, &mut dirs, &mut BTreeSet::new());
+        assert_eq!(dirs, ["/opt/a", "/opt/b", "/opt/z"].map(PathBuf::from));
     }
 
     #[test]
     fn run_paths_may_name_the_folder_of_who_needs_it() {
-        let asker = Path::new("/no/such/folder/lib.so");
-        assert_eq!(expand("$ORIGIN/../x", asker), Path::new("/no/such/folder/../x"));
-        assert_eq!(expand("${ORIGIN}", asker), Path::new("/no/such/folder"));
+        let dependent = Path::new("/no/such/dir/lib.so");
+        assert_eq!(expand("$ORIGIN/../x", dependent), Path::new("/no/such/dir/../x"));
+        assert_eq!(expand("${ORIGIN}", dependent), Path::new("/no/such/dir"));
     }
 }

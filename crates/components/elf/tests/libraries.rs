@@ -1,5 +1,5 @@
-//! Real libraries, made by the C compiler, whole and in every state of disrepair.
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+//! Tests with real libraries built by the C compiler, both intact and broken in various ways.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use elf::{Image, Problem, Search, check, check_in};
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// A plug-in that needs `libhelper.so.4`, beside it.
+/// A directory with a plug-in and its dependency, `libhelper.so.4`.
 struct Scene {
     folder: TempDir,
 }
@@ -16,15 +16,15 @@ const USES_HELPER: &str = "int helper_new(void); int plugin(void) { return helpe
 
 impl Scene {
     fn new() -> Self {
-        let scene = Self { folder: tempfile::tempdir().unwrap() };
-        scene.library(
+        let fixture = Self { folder: tempfile::tempdir().unwrap() };
+        fixture.library(
             "libhelper.so.4.0",
             "int getpid(void); int helper_old(void) { return 3; } int helper_new(void) { return getpid(); }",
             &HELPER,
         );
-        scene.link("libhelper.so.4.0");
-        scene.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
-        scene
+        fixture.link("libhelper.so.4.0");
+        fixture.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
+        fixture
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -40,7 +40,7 @@ impl Scene {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Has `libhelper.so.4` stand for this file.
+    /// Points the link `libhelper.so.4` at `file`.
     fn link(&self, file: &str) {
         let link = self.path("libhelper.so.4");
         let _ = fs::remove_file(&link);
@@ -51,7 +51,7 @@ impl Scene {
         check(&self.path("plugin.so")).problems
     }
 
-    /// The only problem.
+    /// Returns the only problem, and panics unless there is exactly one.
     #[track_caller]
     fn problem(&self) -> Problem {
         let problems = self.problems();
@@ -62,55 +62,55 @@ impl Scene {
 
 const HELPER: [&str; 1] = ["-Wl,-soname,libhelper.so.4"];
 
-fn versioned(scene: &Scene, file: &str, node: &str, source: &str) {
+fn versioned(fixture: &Scene, file: &str, node: &str, source: &str) {
     let script = format!("{node} {{ global: helper_*; local: *; }};");
-    fs::write(scene.path("versions"), script).unwrap();
-    scene.library(file, source, &["-Wl,-soname,libhelper.so.4", "-Wl,--version-script=versions"]);
-    scene.link(file);
+    fs::write(fixture.path("versions"), script).unwrap();
+    fixture.library(file, source, &["-Wl,-soname,libhelper.so.4", "-Wl,--version-script=versions"]);
+    fixture.link(file);
 }
 
 #[test]
 fn what_is_whole_is_good_and_its_files_are_known() {
-    let scene = Scene::new();
-    let check = check(&scene.path("plugin.so"));
+    let fixture = Scene::new();
+    let check = check(&fixture.path("plugin.so"));
     assert!(check.is_good(), "{:?}", check.problems);
     let names: Vec<_> = check.files.iter().map(|found| found.name.as_str()).collect();
     assert!(names.contains(&"libhelper.so.4") && names.contains(&"libc.so.6"), "{names:?}");
     let helper = check.files.iter().find(|found| found.name == "libhelper.so.4").unwrap();
-    assert_eq!(helper.real_path, fs::canonicalize(scene.path("libhelper.so.4.0")).unwrap());
-    assert_eq!(helper.needed_by.as_deref(), Some(scene.path("plugin.so").as_path()));
+    assert_eq!(helper.real_path, fs::canonicalize(fixture.path("libhelper.so.4.0")).unwrap());
+    assert_eq!(helper.needed_by.as_deref(), Some(fixture.path("plugin.so").as_path()));
 }
 
 #[test]
 fn an_older_helper_without_the_symbol_is_found_out_though_no_version_says_so() {
-    let scene = Scene::new();
-    scene.library("libhelper.so.3.2", "int helper_old(void) { return 3; }", &HELPER);
-    scene.link("libhelper.so.3.2");
-    let problem = scene.problem();
+    let fixture = Scene::new();
+    fixture.library("libhelper.so.3.2", "int helper_old(void) { return 3; }", &HELPER);
+    fixture.link("libhelper.so.3.2");
+    let problem = fixture.problem();
     let Problem::MissingSymbol { symbol, expected: None, found, .. } = &problem else {
         panic!("{problem:?}")
     };
     assert_eq!((symbol.as_str(), found.len()), ("helper_new", 1), "{found:?}");
-    let said = problem.to_string();
+    let message = problem.to_string();
     for part in ["helper_new", "plugin.so", "libhelper.so.3.2", "libhelper.so.4"] {
-        assert!(said.contains(part), "{said}");
+        assert!(message.contains(part), "{message}");
     }
     assert!(problem.library().unwrap().ends_with("libhelper.so.3.2"));
 }
 
 #[test]
 fn with_versions_the_expected_one_and_the_found_one_are_named() {
-    let scene = Scene::new();
+    let fixture = Scene::new();
     versioned(
-        &scene,
+        &fixture,
         "four",
         "HELPER_4",
         "int helper_old(void) { return 3; } int helper_new(void) { return 4; }",
     );
-    scene.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
-    assert_eq!(scene.problems(), []);
-    versioned(&scene, "three", "HELPER_3", "int helper_old(void) { return 3; }");
-    let problem = scene.problem();
+    fixture.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
+    assert_eq!(fixture.problems(), []);
+    versioned(&fixture, "three", "HELPER_3", "int helper_old(void) { return 3; }");
+    let problem = fixture.problem();
     let Problem::MissingVersion { library, expected, found, symbols, .. } = &problem else {
         panic!("{problem:?}")
     };
@@ -120,119 +120,119 @@ fn with_versions_the_expected_one_and_the_found_one_are_named() {
         (&["HELPER_3".to_owned()][..], &["helper_new".to_owned()][..])
     );
     // The right version, without the symbol.
-    versioned(&scene, "odd", "HELPER_4", "int helper_old(void) { return 3; }");
-    let problem = scene.problem();
+    versioned(&fixture, "odd", "HELPER_4", "int helper_old(void) { return 3; }");
+    let problem = fixture.problem();
     let wanted = Some(("libhelper.so.4".to_owned(), "HELPER_4".to_owned()));
     assert!(
         matches!(&problem, Problem::MissingSymbol { expected, .. } if *expected == wanted),
         "{problem:?}"
     );
-    // No versions any more: the loader would give up the whole process.
-    scene.library("plain", "int helper_old(void) { return 3; } int helper_new(void) { return 4; }", &HELPER);
-    scene.link("plain");
-    assert!(matches!(scene.problem(), Problem::MissingSymbol { .. }));
+    // The helper has no versions at all: the loader would abort the process.
+    fixture.library("plain", "int helper_old(void) { return 3; } int helper_new(void) { return 4; }", &HELPER);
+    fixture.link("plain");
+    assert!(matches!(fixture.problem(), Problem::MissingSymbol { .. }));
 }
 
 #[test]
 fn a_weak_symbol_may_be_missing_and_a_symbol_of_the_program_is_there() {
-    let scene = Scene::new();
+    let fixture = Scene::new();
     let source =
         "__attribute__((weak)) int perhaps(void); int plugin(void) { return perhaps ? perhaps() : 0; }";
-    scene.library("plugin.so", source, &[]);
-    assert_eq!(scene.problems(), []);
-    scene.library("plugin.so", USES_HELPER, &[]);
-    let problem = scene.problem();
+    fixture.library("plugin.so", source, &[]);
+    assert_eq!(fixture.problems(), []);
+    fixture.library("plugin.so", USES_HELPER, &[]);
+    let problem = fixture.problem();
     assert!(problem.to_string().ends_with("found no library that could have it"), "{problem}");
     // A program that has loaded the helper anyway.
-    fs::write(scene.path("main.c"), "int helper_new(void); int main(void) { return helper_new(); }").unwrap();
+    fs::write(fixture.path("main.c"), "int helper_new(void); int main(void) { return helper_new(); }").unwrap();
     let mut cc = Command::new("cc");
-    cc.current_dir(scene.folder.path()).args(["-o", "main", "main.c", "-L.", "-l:libhelper.so.4"]);
+    cc.current_dir(fixture.folder.path()).args(["-o", "main", "main.c", "-L.", "-l:libhelper.so.4"]);
     assert!(cc.arg("-Wl,-rpath,$ORIGIN").status().unwrap().success());
     let search = Search::of_this_machine();
-    let check = check_in(&search, Some(&scene.path("main")), &scene.path("plugin.so"));
+    let check = check_in(&search, Some(&fixture.path("main")), &fixture.path("plugin.so"));
     assert!(check.is_good(), "{:?}", check.problems);
 }
 
 #[test]
 fn a_library_that_is_not_there_is_named_and_nobody_else_is_blamed() {
-    let scene = Scene::new();
-    fs::remove_file(scene.path("libhelper.so.4")).unwrap();
-    let problem = scene.problem();
+    let fixture = Scene::new();
+    fs::remove_file(fixture.path("libhelper.so.4")).unwrap();
+    let problem = fixture.problem();
     let expected =
-        Problem::MissingLibrary { library: "libhelper.so.4".to_owned(), needed_by: scene.path("plugin.so") };
+        Problem::MissingLibrary { library: "libhelper.so.4".to_owned(), needed_by: fixture.path("plugin.so") };
     assert_eq!(problem, expected);
 }
 
 #[test]
 fn old_run_paths_hold_for_what_is_needed_in_turn_and_new_ones_do_not() {
-    let scene = Scene::new();
-    fs::create_dir(scene.path("deep")).unwrap();
-    scene.library("deep/libdeep.so", "int deep(void) { return 1; }", &["-Wl,-soname,libdeep.so"]);
-    scene.library(
+    let fixture = Scene::new();
+    fs::create_dir(fixture.path("deep")).unwrap();
+    fixture.library("deep/libdeep.so", "int deep(void) { return 1; }", &["-Wl,-soname,libdeep.so"]);
+    fixture.library(
         "libhelper.so.4.1",
         "int deep(void); int helper_new(void) { return deep(); }",
         &["-Wl,-soname,libhelper.so.4", "-Ldeep", "-ldeep"],
     );
-    scene.link("libhelper.so.4.1");
+    fixture.link("libhelper.so.4.1");
     for (kind, problems) in [("--disable-new-dtags", 0), ("--enable-new-dtags", 1)] {
         let kind = format!("-Wl,{kind},-rpath,$ORIGIN:$ORIGIN/deep");
-        scene.library(
+        fixture.library(
             "plugin.so",
             USES_HELPER,
             &["-L.", "-l:libhelper.so.4", "-Wl,--unresolved-symbols=ignore-in-shared-libs", &kind],
         );
-        assert_eq!(scene.problems().len(), problems, "{kind}");
+        assert_eq!(fixture.problems().len(), problems, "{kind}");
     }
-    let search = Search::of_this_machine().with_library_path(vec![scene.path("deep")]);
+    let search = Search::of_this_machine().with_library_path(vec![fixture.path("deep")]);
     assert!(
-        check_in(&search, None, &scene.path("plugin.so")).is_good(),
-        "where it is meant, such a folder counts"
+        check_in(&search, None, &fixture.path("plugin.so")).is_good(),
+        "an explicit library path is searched"
     );
 }
 
 #[test]
 fn what_is_no_library_is_told_so() {
-    let scene = Scene::new();
-    let file = scene.path("plugin.so");
+    let fixture = Scene::new();
+    let file = fixture.path("plugin.so");
     for (bytes, why) in
         [(&b""[..], "empty"), (b"INPUT(libx.so)\n", "begin"), (b"\x7fELF\x02\x01\x01", "begin")]
     {
         fs::write(&file, bytes).unwrap();
         assert!(
-            matches!(scene.problem(), Problem::NotElf { reason, .. } if reason.contains(why)),
+            matches!(fixture.problem(), Problem::NotElf { reason, .. } if reason.contains(why)),
             "{bytes:?}"
         );
     }
     fs::remove_file(&file).unwrap();
-    assert!(matches!(scene.problem(), Problem::Unreadable { .. }));
+    assert!(matches!(fixture.problem(), Problem::Unreadable { .. }));
     fs::create_dir(&file).unwrap();
-    assert!(matches!(scene.problem(), Problem::NotElf { .. }));
-    assert!(scene.problem().to_string().contains("not a regular file"));
+    assert!(matches!(fixture.problem(), Problem::NotElf { .. }));
+    assert!(fixture.problem().to_string().contains("not a regular file"));
 }
 
 #[test]
 fn a_helper_for_another_machine_is_passed_over_and_told_if_there_is_no_other() {
-    let scene = Scene::new();
-    let helper = scene.path("libhelper.so.4.0");
+    let fixture = Scene::new();
+    let helper = fixture.path("libhelper.so.4.0");
     let mut bytes = fs::read(&helper).unwrap();
     bytes[18] = if bytes[18] == 183 { 62 } else { 183 };
     fs::write(&helper, bytes).unwrap();
-    let problem = scene.problem();
+    let problem = fixture.problem();
     assert!(matches!(problem, Problem::WrongMachine { .. }), "{problem:?}");
     assert!(problem.to_string().contains("AArch64") && problem.to_string().contains("x86-64"), "{problem}");
 }
 
 #[test]
 fn a_cut_off_library_is_told_so_wherever_it_is_cut() {
-    let scene = Scene::new();
-    let whole = fs::read(scene.path("plugin.so")).unwrap();
-    // What the section headers say, at the end of the file, nobody needs.
-    let told = (0..whole.len()).step_by(97).filter(|cut| Image::parse(&whole[..*cut]).is_err()).count();
-    assert!(told * 97 > whole.len() / 2, "{told}");
+    let fixture = Scene::new();
+    let whole = fs::read(fixture.path("plugin.so")).unwrap();
+    // Truncation within the section headers at the end of the file is harmless, because they are not read.
+    let rejected = (0..whole.len()).step_by(97).filter(|cut| Image::parse(&whole[..*cut]).is_err()).count();
+    assert!(rejected * 97 > whole.len() / 2, "{rejected}");
     assert!(Image::parse(&whole).is_ok());
 }
 
-/// A generator that needs no crate: the same bytes each time.
+/// A deterministic linear congruential generator, which avoids a dependency.
 struct Dice(u64);
 
 impl Dice {
@@ -244,24 +244,24 @@ impl Dice {
 
 #[test]
 fn a_damaged_library_harms_nobody_who_reads_it() {
-    let scene = Scene::new();
+    let fixture = Scene::new();
     versioned(
-        &scene,
+        &fixture,
         "four",
         "HELPER_4",
         "int helper_old(void) { return 3; } int helper_new(void) { return 4; }",
     );
-    scene.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
-    let mut dice = Dice(1);
+    fixture.library("plugin.so", USES_HELPER, &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN"]);
+    let mut rng = Dice(1);
     for name in ["plugin.so", "four"] {
-        let whole = fs::read(scene.path(name)).unwrap();
-        // All that is read lies in the first pages, and in the last ones, where the dynamic table is.
+        let whole = fs::read(fixture.path(name)).unwrap();
+        // The parser reads only the first pages and the last ones, which contain the dynamic table.
         for round in 0..20_000 {
             let mut bytes = whole.clone();
-            for _ in 0..=dice.below(4) {
+            for _ in 0..=rng.below(4) {
                 let near = if round % 2 == 0 { 0x800 } else { bytes.len() };
-                let at = dice.below(near.min(bytes.len()));
-                bytes[at] = if dice.below(3) == 0 { 0xff } else { u8::try_from(dice.below(256)).unwrap() };
+                let at = rng.below(near.min(bytes.len()));
+                bytes[at] = if rng.below(3) == 0 { 0xff } else { u8::try_from(rng.below(256)).unwrap() };
             }
             let _ = Image::parse(&bytes);
         }

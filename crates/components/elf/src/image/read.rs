@@ -6,13 +6,13 @@ use object::elf::{self, DynamicTag};
 use object::read::elf::{Dyn as _, FileHeader, ProgramHeader as _};
 use object::{Endianness, StringTable};
 
-/// Entries of the dynamic table that are read; real ones have some dozens.
+/// Maximum number of dynamic table entries read. Real files have a few dozen.
 const ENTRIES_MAX: usize = 65_536;
 
-/// Needed libraries of one file that are read; real ones have some dozens.
+/// Maximum number of `DT_NEEDED` entries read. Real files have a few dozen.
 const NEEDED_MAX: usize = 1_024;
 
-/// A name longer than this is cut: it is no name, and would be repeated in each message.
+/// Longer names are truncated: they are not plausible, and would be repeated in every message.
 const NAME_MAX_BYTES: usize = 4 << 10;
 
 pub(super) fn machine(head: &[u8]) -> Option<Machine> {
@@ -36,7 +36,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Image, String> {
     }
 }
 
-/// The loadable parts of a file, by the addresses at which it would have them.
+/// The loadable segments of a file, accessed by virtual address.
 pub(super) struct Memory<'data, Elf: FileHeader> {
     data: &'data [u8],
     endian: Elf::Endian,
@@ -44,7 +44,7 @@ pub(super) struct Memory<'data, Elf: FileHeader> {
 }
 
 impl<'data, Elf: FileHeader> Memory<'data, Elf> {
-    /// All bytes of the file from this address on to the end of the part that it is in.
+    /// Returns the bytes from `address` to the end of the segment that contains it.
     pub(super) fn from(&self, address: u64) -> Option<&'data [u8]> {
         self.headers.iter().filter(|header| header.p_type(self.endian) == elf::PT_LOAD).find_map(|header| {
             let begin: u64 = header.p_vaddr(self.endian).into();
@@ -55,7 +55,7 @@ impl<'data, Elf: FileHeader> Memory<'data, Elf> {
     }
 }
 
-/// The entries of the dynamic table, up to its end mark.
+/// Returns the entries of the dynamic table that precede `DT_NULL`.
 fn entries<Elf: FileHeader<Endian = Endianness>>(
     dynamic: &[Elf::Dyn],
     endian: Endianness,
@@ -84,16 +84,16 @@ fn image<Elf: FileHeader<Endian = Endianness>>(bytes: &[u8], machine: Machine) -
     let length = value(elf::DT_STRSZ).and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
     let strings = strings.get(..length).ok_or("its table of names is longer than the file")?;
     let strings = Strings(StringTable::new(strings, 0, u64::try_from(length).unwrap_or(0)));
-    let one = |wanted| value(wanted).and_then(|offset| strings.at(offset));
+    let string_of = |wanted| value(wanted).and_then(|offset| strings.at(offset));
     let needed = entries.iter().filter(|(tag, _)| *tag == elf::DT_NEEDED).take(NEEDED_MAX);
     let needed = needed.map(|(_, offset)| strings.at(*offset).ok_or("the name of a library is not in it"));
     let mut image = Image {
         machine,
         interpreter: interpreter::<Elf>(headers, bytes, endian),
-        soname: one(elf::DT_SONAME),
+        soname: string_of(elf::DT_SONAME),
         needed: needed.collect::<Result<_, _>>()?,
-        rpath: one(elf::DT_RPATH),
-        runpath: one(elf::DT_RUNPATH),
+        rpath: string_of(elf::DT_RPATH),
+        runpath: string_of(elf::DT_RUNPATH),
         needs: Vec::new(),
         versions: Vec::new(),
         is_versioned: false,
@@ -115,7 +115,7 @@ fn image<Elf: FileHeader<Endian = Endianness>>(bytes: &[u8], machine: Machine) -
     Ok(image)
 }
 
-/// The path in its `PT_INTERP`.
+/// Returns the path in `PT_INTERP`.
 fn interpreter<Elf: FileHeader<Endian = Endianness>>(
     headers: &[Elf::ProgramHeader],
     bytes: &[u8],
@@ -125,11 +125,11 @@ fn interpreter<Elf: FileHeader<Endian = Endianness>>(
     (path.len() <= NAME_MAX_BYTES).then(|| String::from_utf8_lossy(path).into_owned())
 }
 
-/// The names of a file.
+/// The dynamic string table.
 pub(super) struct Strings<'data>(StringTable<'data>);
 
 impl Strings<'_> {
-    /// What is not UTF-8 is replaced: it is compared with what was read in the same way.
+    /// Returns the string at `offset`. Invalid UTF-8 is replaced; names are compared only with names decoded likewise.
     pub(super) fn at(&self, offset: u64) -> Option<String> {
         let bytes = self.0.get(u32::try_from(offset).ok()?).ok()?;
         let bytes = bytes.get(..NAME_MAX_BYTES).unwrap_or(bytes);

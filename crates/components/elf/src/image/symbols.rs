@@ -1,4 +1,4 @@
-//! Symbols and their versions.
+//! Parses the dynamic symbol table and the symbol version tables.
 
 use super::read::Strings;
 use super::{Definition, Image, NeededSymbol, NeededVersion};
@@ -8,17 +8,17 @@ use object::read::ReadRef as _;
 use object::read::elf::{FileHeader, GnuHashTable, HashTable, Sym as _};
 use std::collections::HashMap;
 
-/// Symbols that are read. The largest library that Debian ships has 200,000.
+/// Maximum number of symbols read. The largest library that Debian ships has 200,000.
 const SYMBOLS_MAX: usize = 4 << 20;
 
-/// Definitions and needs of versions that are read. Records may lie about where the next one is; that
-/// bounds how long anybody follows them. The C library of Debian has a hundred.
+/// Maximum number of version definitions and requirements read. The offset of the next record is untrusted, so this
+/// bounds the traversal. Debian's C library has about a hundred.
 const RECORDS_MAX: usize = 65_536;
 
-/// Where everything is: bytes from its beginning on, to the end of the part of the file that it is in.
+/// The tables of a file. Each slice extends from the start of the table to the end of its segment.
 pub(super) struct Tables<'data> {
     pub(super) symbols: &'data [u8],
-    /// How far the names are behind the symbols.
+    /// Distance from the symbol table to the string table, in bytes.
     pub(super) to_strings: Option<u64>,
     pub(super) hash: Option<&'data [u8]>,
     pub(super) gnu_hash: Option<&'data [u8]>,
@@ -28,7 +28,7 @@ pub(super) struct Tables<'data> {
     pub(super) strings: Strings<'data>,
 }
 
-/// The versions of a file by their number, which is what its symbols name.
+/// The versions of a file, keyed by the index that its symbols use to refer to them.
 type Numbered = HashMap<u16, NamedVersion>;
 
 enum NamedVersion {
@@ -41,9 +41,9 @@ pub(super) fn read<Elf: FileHeader<Endian = Endianness>>(
     tables: &Tables<'_>,
     endian: Endianness,
 ) -> Result<(), String> {
-    let mut numbered = Numbered::new();
-    definitions(image, &mut numbered, tables, endian)?;
-    needs(image, &mut numbered, tables, endian)?;
+    let mut by_index = Numbered::new();
+    definitions(image, &mut by_index, tables, endian)?;
+    needs(image, &mut by_index, tables, endian)?;
     let count = count::<Elf>(tables, endian);
     let symbols: &[Elf::Sym] =
         tables.symbols.read_slice_at(0, count).map_err(|()| "its table of symbols is cut off")?;
@@ -60,8 +60,8 @@ pub(super) fn read<Elf: FileHeader<Endian = Endianness>>(
         let Some(name) = tables.strings.at(symbol.st_name(endian).into()) else {
             return Err("the name of a symbol is not in it".to_owned());
         };
-        let index = versym.and_then(|all| all.get(at)).map(|of| of.0.get(endian));
-        let named = index.and_then(|index| numbered.get(&(index.0 & VERSION)));
+        let index = versym.and_then(|all| all.get(at)).map(|entry| entry.0.get(endian));
+        let named = index.and_then(|index| by_index.get(&(index.0 & VERSION)));
         if !symbol.is_undefined(endian) {
             let version = match named {
                 Some(NamedVersion::Defined(version)) => Some(version.clone()),
@@ -80,12 +80,12 @@ pub(super) fn read<Elf: FileHeader<Endian = Endianness>>(
     Ok(())
 }
 
-/// The part of a symbol's version that is its number; the rest is the mark of a hidden one.
+/// Mask for the version index in a `Versym` entry. The remaining bit is the hidden flag.
 const VERSION: u16 = 0x7fff;
 
 fn definitions(
     image: &mut Image,
-    numbered: &mut Numbered,
+    by_index: &mut Numbered,
     tables: &Tables<'_>,
     endian: Endianness,
 ) -> Result<(), String> {
@@ -98,10 +98,10 @@ fn definitions(
         let name: &elf::Verdaux<Endianness> = data.read_at(name).map_err(|()| broken)?;
         let name = tables.strings.at(name.vda_name.get(endian).into()).ok_or(broken)?;
         let index = record.vd_ndx.get(endian).0;
-        // The first one is the name of the library itself.
+        // The first definition is the name of the library itself.
         if index > 1 {
             image.versions.push(name.clone());
-            numbered.insert(index & VERSION, NamedVersion::Defined(name));
+            by_index.insert(index & VERSION, NamedVersion::Defined(name));
         }
         match record.vd_next.get(endian) {
             0 => break,
@@ -113,7 +113,7 @@ fn definitions(
 
 fn needs(
     image: &mut Image,
-    numbered: &mut Numbered,
+    by_index: &mut Numbered,
     tables: &Tables<'_>,
     endian: Endianness,
 ) -> Result<(), String> {
@@ -135,7 +135,7 @@ fn needs(
                 weak: part.vna_flags.get(endian).0 & elf::VER_FLG_WEAK.0 != 0,
             };
             image.needs.push(needed.clone());
-            numbered.insert(part.vna_other.get(endian).0 & VERSION, NamedVersion::Needed(needed));
+            by_index.insert(part.vna_other.get(endian).0 & VERSION, NamedVersion::Needed(needed));
             match part.vna_next.get(endian) {
                 0 => break,
                 next => part_at = part_at.saturating_add(next.into()),
@@ -149,13 +149,13 @@ fn needs(
     Ok(())
 }
 
-/// The table of symbols does not say how long it is. Either hash table over it does; where nothing is
-/// exported the newer one does not, and then the names follow the symbols, as linkers lay them out.
+/// Determines the number of symbols, which the symbol table does not record. Either hash table provides it, except
+/// a GNU hash table if nothing is exported. The fallback assumes the usual layout, in which the string table follows.
 fn count<Elf: FileHeader<Endian = Endianness>>(tables: &Tables<'_>, endian: Endianness) -> usize {
-    let old = tables.hash.and_then(|data| HashTable::<Elf>::parse(endian, data).ok());
-    let new = tables.gnu_hash.and_then(|data| GnuHashTable::<Elf>::parse(endian, data).ok());
-    let hashed = old.map(|table| table.symbol_table_length());
-    let hashed = hashed.or_else(|| new.and_then(|table| table.symbol_table_length(endian)));
+    let sysv = tables.hash.and_then(|data| HashTable::<Elf>::parse(endian, data).ok());
+    let gnu = tables.gnu_hash.and_then(|data| GnuHashTable::<Elf>::parse(endian, data).ok());
+    let hashed = sysv.map(|table| table.symbol_table_length());
+    let hashed = hashed.or_else(|| gnu.and_then(|table| table.symbol_table_length(endian)));
     let laid_out = || {
         let bytes = usize::try_from(tables.to_strings?).ok()?;
         Some(bytes.min(tables.symbols.len()) / size_of::<Elf::Sym>())
