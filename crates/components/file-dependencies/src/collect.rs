@@ -1,30 +1,30 @@
-//! Collects the files that roots depend on, following each file to the next.
+//! Collects the transitive file dependencies of a set of roots.
 
 use crate::script::{self, Meaning, Variables};
 use crate::{Closure, Reason, Root, SearchPlaces, paths, unit};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// A closure has some hundred files; one that has more than this is of no use to anybody.
+/// Maximum number of files in a closure. Typical closures have a few hundred; a larger one would be useless.
 const FILES_MAX: usize = 4_000;
 
-/// Scripts that scripts call are read so far down.
+/// Maximum call depth at which scripts are still parsed.
 const DEPTH_MAX: usize = 2;
 
-/// What of a file tells what it is.
+/// Number of leading bytes read to determine a file's type.
 const HEAD: usize = 256;
 
 pub(crate) struct Collect<'g> {
     places: &'g SearchPlaces,
     images: &'g elf::Images,
     pub(crate) closure: Closure,
-    /// What was looked into already.
+    /// Files that have already been analyzed.
     done: BTreeSet<PathBuf>,
 }
 
 impl<'g> Collect<'g> {
     pub(crate) fn new(places: &'g SearchPlaces, images: &'g elf::Images) -> Self {
-        // Its cache is made anew by whoever installs libraries.
+        // Installing a library regenerates `/etc/ld.so.cache`.
         let closure = Closure { folders: BTreeSet::from([PathBuf::from("/etc")]), ..Closure::default() };
         Self { places, images, closure, done: BTreeSet::new() }
     }
@@ -71,11 +71,12 @@ impl<'g> Collect<'g> {
         }
     }
 
+    /// Records a problem. The text must stay stable; see [`Closure::problems`].
     fn problem(&mut self, problem: String) {
         self.closure.problems.insert(problem);
     }
 
-    /// Notes a file with the links that lead to it; where it is in the end.
+    /// Records a file and the symbolic links that lead to it. Returns the resolved path.
     fn note(&mut self, path: &Path, reason: Reason) -> Option<PathBuf> {
         let Some(chain) = paths::chain(path) else {
             self.problem(format!("{} leads nowhere", path.display()));
@@ -94,17 +95,17 @@ impl<'g> Collect<'g> {
         chain.into_iter().next_back()
     }
 
-    /// Where a program is. The folders before it are of interest too: another one may come there.
+    /// Searches `PATH` for a program. Also records the earlier directories, where a new program would shadow it.
     fn find_program(&mut self, name: &str) -> Option<PathBuf> {
         if name.contains('/') {
             return Some(PathBuf::from(name)).filter(|path| path.is_absolute() && paths::is_program(path));
         }
         let mut before = Vec::new();
-        for folder in &self.places.path {
-            before.push(folder.clone());
-            if paths::is_program(&folder.join(name)) {
-                self.closure.folders.extend(before.iter().filter_map(|it| std::fs::canonicalize(it).ok()));
-                return Some(folder.join(name));
+        for dir in &self.places.path {
+            before.push(dir.clone());
+            if paths::is_program(&dir.join(name)) {
+                self.closure.folders.extend(before.iter().filter_map(|earlier| std::fs::canonicalize(earlier).ok()));
+                return Some(dir.join(name));
             }
         }
         None
@@ -114,7 +115,7 @@ impl<'g> Collect<'g> {
         self.file(path, reason, depth, &mut Variables::default());
     }
 
-    /// A program or script, with what it stands on.
+    /// Records a program or script and its dependencies.
     fn file(&mut self, path: &Path, reason: Reason, depth: usize, variables: &mut Variables) {
         let Some(real) = self.note(path, reason) else { return };
         if self.done.contains(&real) {
@@ -143,7 +144,7 @@ impl<'g> Collect<'g> {
                 }
                 elf::check_with(&self.places.search, self.images, host, path)
             }
-            // Linked statically: it needs nobody.
+            // A statically linked program has no dependencies.
             Err(elf::ImageError::NotElf(why)) if why == elf::NO_DYNAMIC_TABLE => return,
             Err(_) => elf::check_with(&self.places.search, self.images, host, path),
         };
@@ -157,16 +158,16 @@ impl<'g> Collect<'g> {
         }
     }
 
-    /// A library that would be found first if the loader's cache were made anew: it will be, at the next
-    /// installation of anything.
+    /// Records a library that would shadow `found` once the loader's cache is regenerated, which happens at the next
+    /// package installation.
     fn shadow(&mut self, found: &elf::LoadedFile) {
         if found.needed_by.is_none() || found.name.contains('/') {
             return;
         }
         let other = self.places.configured.first(&found.name);
         self.closure.folders.extend(self.places.configured.folders_before(&found.path));
-        let spelled = |path: &Path| std::fs::canonicalize(path).ok();
-        if let Some(other) = other.filter(|other| spelled(other) != spelled(&found.path)) {
+        let canonical = |path: &Path| std::fs::canonicalize(path).ok();
+        if let Some(other) = other.filter(|other| canonical(other) != canonical(&found.path)) {
             self.note(&other, Reason::Shadow(found.path.clone()));
         }
     }
@@ -182,12 +183,12 @@ impl<'g> Collect<'g> {
         } else {
             self.problem(format!("{} is to be run by {interpreter}, which is not there", path.display()));
         }
-        // `env` looks for the one that is meant.
+        // `env` searches `PATH` for the real interpreter.
         if name == "env"
-            && let Some(meant) = words.find(|word| !word.starts_with('-') && !word.contains('='))
+            && let Some(program) = words.find(|word| !word.starts_with('-') && !word.contains('='))
         {
-            name = meant.to_owned();
-            if let Some(found) = self.find_program(meant) {
+            name = program.to_owned();
+            if let Some(found) = self.find_program(program) {
                 self.program(&found, Reason::Interpreter(path.to_owned()), DEPTH_MAX);
             }
         }
@@ -198,7 +199,7 @@ impl<'g> Collect<'g> {
         }
     }
 
-    /// A shell script and the files that it sources, in order: what these define holds for the rest of it.
+    /// Analyzes a shell script and the files that it sources, in order. Their definitions apply to the script.
     fn shell(
         &mut self,
         path: &Path,
@@ -211,8 +212,8 @@ impl<'g> Collect<'g> {
             return;
         };
         let script = script::read(&bytes);
-        // Sourced files define functions and variables for those after them, so it is read twice: once for what it
-        // sources, and once with what they say.
+        // Sourced files define functions and variables, so the script is evaluated twice: once to find the sourced
+        // files, and once with their definitions.
         let first = Meaning::from_script(&script, variables, functions);
         for sourced in &first.sourced {
             let sourced = Path::new(sourced);
@@ -223,13 +224,13 @@ impl<'g> Collect<'g> {
             if self.done.insert(real.clone()) {
                 self.shell(&real, depth, variables, functions);
             } else {
-                // Who read it before has called what it calls; its variables are of interest again.
+                // The programs that it calls are already recorded, but its definitions are needed again.
                 let read = std::fs::read(&real).unwrap_or_default();
                 Meaning::from_script(&script::read(&read), variables, functions);
             }
         }
-        let meaning = Meaning::from_script(&script, variables, functions);
-        for name in meaning.called.iter().filter(|name| !functions.contains(*name)) {
+        let references = Meaning::from_script(&script, variables, functions);
+        for name in references.called.iter().filter(|name| !functions.contains(*name)) {
             if let Some(found) = self.find_program(name) {
                 self.program(&found, Reason::Called(path.to_owned()), depth + 1);
             }
@@ -239,10 +240,10 @@ impl<'g> Collect<'g> {
 
 fn head(path: &Path) -> std::io::Result<Vec<u8>> {
     use std::io::Read as _;
-    let about = std::fs::metadata(path)?;
+    let metadata = std::fs::metadata(path)?;
     let mut head = Vec::new();
-    // A pipe or a device is no program, and nobody waits for it.
-    if about.is_file() {
+    // A pipe or device is not a program, and reading it could block.
+    if metadata.is_file() {
         std::fs::File::open(path)?.take(HEAD as u64).read_to_end(&mut head)?;
     }
     Ok(head)

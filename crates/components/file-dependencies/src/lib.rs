@@ -1,15 +1,14 @@
-//! Finds the files that a program, script, agent or unit depends on. Files are only read; nothing of them is
-//! run.
+//! Finds the files that a program, script, agent or unit depends on. Files are only read, never executed.
 //!
-//! * A program or library: what the dynamic loader would load with it, and the loader (crate `elf`).
-//! * A script: its interpreter, the files that it sources, and the programs that it calls (`script`).
-//! * An OCF agent is a script, a systemd unit names programs (`unit`).
+//! * A program or library depends on the dynamic loader and on the libraries that it would load (crate `elf`).
+//! * A script depends on its interpreter, the files that it sources, and the programs that it calls (`script`).
+//! * An OCF agent is a script. A systemd unit names programs (`unit`).
 //!
-//! Of a script the answer is what *might* be used: every branch counts, and a name that is made at run time is not
-//! seen. So what is found is watched, and what is missing is no fault of its own: agents call what there is.
+//! For scripts the result is an approximation: every branch counts, and names computed at run time are not seen. Files
+//! that are found are watched, but a missing program is not a problem, because agents call whichever tool exists.
 //!
-//! Paths are those of the folder's real name, and of a file each link on the way to it is a file of its own: who
-//! changes a link changes what is behind it.
+//! Directory names are canonicalized. Each symbolic link that leads to a file is a dependency of its own, because
+//! changing the link changes the file that is used.
 
 mod collect;
 mod paths;
@@ -26,85 +25,86 @@ use std::path::PathBuf;
 /// The root whose dependencies are collected.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Root {
-    /// A program: its path, or a name that is looked for where programs are.
+    /// A program: an absolute path, or a name that is searched for in `PATH`.
     Program(String),
-    /// A library that a program loads while it runs.
+    /// A library that a program loads at run time.
     Library {
         /// Path of the file.
         path: PathBuf,
-        /// The program.
+        /// The program that loads the library.
         host: Option<PathBuf>,
     },
     /// An OCF agent.
     Agent {
         /// The agent's provider.
         provider: String,
-        /// Its name.
+        /// The agent's name.
         name: String,
-        /// Its parameters, which may name programs.
+        /// The resource's parameters, which may name programs.
         parameters: BTreeMap<String, String>,
     },
     /// A systemd unit.
     Unit(String),
-    /// A file that was used while it ran, as somebody saw. If it is not there, nothing is wrong: it may have been
-    /// of a version that is gone.
+    /// A file that was observed in use at run time. It is ignored if missing, because it may have belonged to a
+    /// version that is no longer installed.
     Used(PathBuf),
 }
 
-/// The dependencies of roots: files, folders and problems.
+/// The transitive dependencies of a set of roots.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Closure {
-    /// The files, and why.
+    /// The files, each with the reason why it is a dependency.
     pub files: BTreeMap<PathBuf, Reason>,
-    /// What is wrong, each in a sentence: a library or a symbol is missing, a file cannot be read.
+    /// Problems, such as a missing library or symbol, or an unreadable file. The wording must stay stable: signed
+    /// baselines store these strings, and nodes compare them verbatim to detect new problems.
     pub problems: BTreeSet<String>,
-    /// Folders in which a file that comes or goes can change the answer.
+    /// Directories in which creating or removing a file can change the result.
     pub folders: BTreeSet<PathBuf>,
 }
 
-/// The reason for which a file is a dependency.
+/// The reason why a file is a dependency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reason {
-    /// It was asked about.
+    /// The file is a root.
     Root,
-    /// It was used by what ran.
+    /// The file was observed in use at run time.
     Used,
-    /// It runs that script, or loads that program.
+    /// The file is the interpreter of this script, or the dynamic loader of this program.
     Interpreter(PathBuf),
-    /// That file needs it.
+    /// The file is a library that this file needs.
     Needed(PathBuf),
-    /// It would be needed instead, as soon as the loader's cache is made anew.
+    /// The file will be loaded instead of this library once the loader's cache is regenerated.
     Shadow(PathBuf),
-    /// That script reads it.
+    /// The file is sourced by this script.
     Sourced(PathBuf),
-    /// That script or unit calls it.
+    /// The file is called by this script or unit.
     Called(PathBuf),
-    /// It is what that link leads to.
+    /// The file is the target of this symbolic link.
     Linked(PathBuf),
 }
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Root => f.write_str("asked about"),
-            Self::Used => f.write_str("used by what ran"),
-            Self::Interpreter(of) => write!(f, "runs {}", of.display()),
+            Self::Root => f.write_str("direct dependency"),
+            Self::Used => f.write_str("used at run time"),
+            Self::Interpreter(of) => write!(f, "interpreter of {}", of.display()),
             Self::Needed(by) => write!(f, "needed by {}", by.display()),
-            Self::Shadow(of) => write!(f, "takes the place of {} at the next ldconfig", of.display()),
-            Self::Sourced(by) => write!(f, "read by {}", by.display()),
+            Self::Shadow(of) => write!(f, "shadows {} after the next ldconfig", of.display()),
+            Self::Sourced(by) => write!(f, "sourced by {}", by.display()),
             Self::Called(by) => write!(f, "called by {}", by.display()),
-            Self::Linked(by) => write!(f, "behind the link {}", by.display()),
+            Self::Linked(by) => write!(f, "target of the link {}", by.display()),
         }
     }
 }
 
-/// All files that these roots depend on.
+/// Collects all files that `roots` depend on.
 #[must_use]
 pub fn collect_files(places: &SearchPlaces, roots: &[Root]) -> Closure {
     collect_files_with(places, &elf::Images::default(), roots)
 }
 
-/// The same, with files that were read for others before.
+/// Like [`collect_files`], but reuses the ELF files already parsed in `images`.
 #[must_use]
 pub fn collect_files_with(places: &SearchPlaces, images: &elf::Images, roots: &[Root]) -> Closure {
     let mut collect = collect::Collect::new(places, images);
@@ -114,7 +114,7 @@ pub fn collect_files_with(places: &SearchPlaces, images: &elf::Images, roots: &[
     collect.closure
 }
 
-/// Reads any bytes as a script, for whoever wants to know that it ends: what it sources and calls, in words.
+/// Parses arbitrary bytes as a shell script and returns the words of each command. Used to test that parsing ends.
 #[must_use]
 pub fn read_script(bytes: &[u8]) -> Vec<Vec<String>> {
     script::read(bytes)

@@ -1,26 +1,26 @@
-//! Paths: one spelling for each file, and the links on the way to it.
+//! Path normalization and the resolution of symbolic links.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// As the kernel: a chain of more links leads nowhere.
+/// Maximum length of a chain of symbolic links; the same limit as the kernel's.
 const LINKS_MAX: usize = 40;
 
-/// With the real name of its folder.
+/// Canonicalizes the directory of `path`, without following a link in the last component.
 pub(crate) fn spelled(path: &Path) -> Option<PathBuf> {
-    let (folder, name) = (path.parent()?, path.file_name()?);
-    Some(std::fs::canonicalize(folder).ok()?.join(name))
+    let (dir, name) = (path.parent()?, path.file_name()?);
+    Some(std::fs::canonicalize(dir).ok()?.join(name))
 }
 
-/// The links on the way to a file, and the file; nothing, if nothing is there, or links lead in a circle.
+/// Returns the symbolic links that lead to a file, then the file. `None` if it is missing or the links form a loop.
 pub(crate) fn chain(path: &Path) -> Option<Vec<PathBuf>> {
     let mut chain = vec![spelled(path)?];
     let mut seen = BTreeSet::new();
     loop {
         let last = chain.last()?.clone();
-        let about = std::fs::symlink_metadata(&last).ok()?;
-        if !about.is_symlink() {
+        let metadata = std::fs::symlink_metadata(&last).ok()?;
+        if !metadata.is_symlink() {
             return Some(chain);
         }
         if chain.len() > LINKS_MAX || !seen.insert(last.clone()) {
@@ -31,7 +31,7 @@ pub(crate) fn chain(path: &Path) -> Option<Vec<PathBuf>> {
     }
 }
 
-/// Whether somebody may execute it.
+/// Returns whether `path` is a regular file with any execute bit set.
 pub(crate) fn is_program(path: &Path) -> bool {
-    std::fs::metadata(path).is_ok_and(|about| about.is_file() && about.permissions().mode() & 0o111 != 0)
+    std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
 }

@@ -1,8 +1,7 @@
-//! A shell script: which commands it has, in which words.
+//! An approximate shell script parser that extracts commands and their words.
 //!
-//! No shell's grammar is complete here. What is read is where commands begin, what is quoted, what a comment and a
-//! here-document is, and which variables make a word; the rest of a script is passed over. So nothing of it can be
-//! too strange to be read, and what is read is a little too much rather than too little.
+//! It does not implement a complete shell grammar. It recognizes command boundaries, quoting, comments, here-documents
+//! and variable expansions, and skips the rest. It therefore accepts any input, and errs towards finding too much.
 
 mod meaning;
 mod scan;
@@ -11,37 +10,37 @@ pub(crate) use meaning::{Meaning, Variables};
 
 use std::fmt;
 
-/// What is read of a script; the longest agent has 200 KiB.
+/// Maximum number of bytes parsed. The longest agent has 200 KiB.
 const BYTES_MAX: usize = 1 << 20;
 
-/// A script, read.
+/// A parsed script.
 #[derive(Debug, Default)]
 pub(crate) struct Script {
-    /// Its commands, in order, also those within others.
+    /// The commands in order, including nested ones.
     pub(crate) commands: Vec<Vec<Word>>,
     /// The functions that it defines.
     pub(crate) functions: Vec<String>,
 }
 
-/// A word: its parts, which belong together.
+/// A shell word: a concatenation of parts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Word(pub(crate) Vec<Part>);
 
 /// A part of a word.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// As it is.
+    /// Literal text.
     Text(String),
-    /// What a variable holds.
+    /// A variable expansion.
     Variable {
-        /// Its name.
+        /// Name of the variable.
         name: String,
-        /// What it is where it is nothing.
+        /// The value used if the variable is unset or empty.
         default: Option<Word>,
-        /// That this is given to it then.
+        /// Whether the default is also assigned to the variable, as in `${name:=default}`.
         assigns: bool,
     },
-    /// What only running it would tell.
+    /// A value that is known only at run time.
     Unknown,
 }
 
@@ -56,7 +55,7 @@ impl fmt::Display for Word {
     }
 }
 
-/// Reads a script.
+/// Parses a script.
 pub(crate) fn read(bytes: &[u8]) -> Script {
     let bytes = bytes.get(..BYTES_MAX).unwrap_or(bytes);
     scan::scan(&String::from_utf8_lossy(bytes))

@@ -1,24 +1,24 @@
-//! The folders in which programs, agents, libraries and units are searched.
+//! The search paths for programs, agents, libraries and units.
 
 use std::path::PathBuf;
 
-/// The places of a machine.
+/// The search paths of a machine.
 #[derive(Debug, Clone)]
 pub struct SearchPlaces {
-    /// Folders of programs, in order: what resources are run with as `PATH`.
+    /// Program directories in search order: the `PATH` with which resources run.
     pub path: Vec<PathBuf>,
     /// `OCF_ROOT`.
     pub ocf_root: PathBuf,
-    /// The dynamic loader's rules.
+    /// The dynamic loader's current search configuration.
     pub search: elf::Search,
-    /// The rules that it would have without its cache: those by which the cache is made.
+    /// The loader's search configuration according to `ld.so.conf`, from which its cache is generated.
     pub configured: elf::Search,
-    /// Folders of units, in order.
+    /// Directories of systemd units, in search order.
     pub unit_folders: Vec<PathBuf>,
 }
 
 impl SearchPlaces {
-    /// This machine, as resource monitors see it.
+    /// Returns the search paths that resource monitors use on this machine.
     #[must_use]
     pub fn of_this_machine() -> Self {
         let path = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];

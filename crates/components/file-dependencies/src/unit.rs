@@ -2,30 +2,30 @@
 
 use std::path::{Path, PathBuf};
 
-/// A unit file is a page of text; what is longer is none.
+/// Maximum number of bytes parsed. Real unit files are about a page long.
 const BYTES_MAX: usize = 256 << 10;
 
-/// So many drop-ins are read.
+/// Maximum number of drop-ins read per directory.
 const DROP_INS_MAX: usize = 256;
 
-/// The unit's own file and its drop-ins, as far as they are there.
-pub(crate) fn files(folders: &[PathBuf], name: &str) -> Vec<PathBuf> {
+/// Returns the unit file and the drop-ins that exist for a unit.
+pub(crate) fn files(dirs: &[PathBuf], name: &str) -> Vec<PathBuf> {
     let name = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
-    // `a@b.service` is made from `a@.service`.
+    // `a@b.service` is instantiated from the template `a@.service`.
     let template = name.split_once('@').and_then(|(before, after)| {
         let (_, kind) = after.rsplit_once('.')?;
         Some(format!("{before}@.{kind}"))
     });
     let names: Vec<&str> = std::iter::once(name.as_str()).chain(template.as_deref()).collect();
     let own =
-        names.iter().find_map(|name| folders.iter().map(|folder| folder.join(name)).find(|it| it.is_file()));
+        names.iter().find_map(|name| dirs.iter().map(|dir| dir.join(name)).find(|path| path.is_file()));
     let mut files: Vec<PathBuf> = own.into_iter().collect();
     for name in &names {
-        for folder in folders {
-            let entries = std::fs::read_dir(folder.join(format!("{name}.d"))).into_iter().flatten().flatten();
+        for dir in dirs {
+            let entries = std::fs::read_dir(dir.join(format!("{name}.d"))).into_iter().flatten().flatten();
             let drop_ins = entries
                 .map(|entry| entry.path())
-                .filter(|path| path.extension().is_some_and(|it| it == "conf"));
+                .filter(|path| path.extension().is_some_and(|extension| extension == "conf"));
             let mut drop_ins: Vec<PathBuf> = drop_ins.take(DROP_INS_MAX).collect();
             drop_ins.sort();
             files.append(&mut drop_ins);
@@ -34,7 +34,7 @@ pub(crate) fn files(folders: &[PathBuf], name: &str) -> Vec<PathBuf> {
     files
 }
 
-/// The programs in its `Exec…=` lines.
+/// Returns the programs in the `Exec…=` lines of a unit file.
 pub(crate) fn programs(file: &Path) -> Vec<String> {
     let bytes = std::fs::read(file).unwrap_or_default();
     let text = String::from_utf8_lossy(bytes.get(..BYTES_MAX).unwrap_or(&bytes)).into_owned();
@@ -43,7 +43,7 @@ pub(crate) fn programs(file: &Path) -> Vec<String> {
 
 pub(crate) fn read(text: &str) -> Vec<String> {
     let mut programs = Vec::new();
-    // A line that ends with a backslash goes on with the next.
+    // A trailing backslash continues the line.
     for line in text.replace("\\\n", " ").lines() {
         let Some((key, value)) = line.trim().split_once('=') else { continue };
         let is_exec =
@@ -56,7 +56,7 @@ pub(crate) fn read(text: &str) -> Vec<String> {
             Some(quoted) => quoted.chars().take_while(|c| !"\"'".contains(*c)).collect(),
             None => value.chars().take_while(|c| !c.is_whitespace()).collect(),
         };
-        // `%` begins what is filled in when it starts.
+        // `%` introduces a specifier, which systemd expands at run time.
         if !program.is_empty() && !program.contains('%') {
             programs.push(program);
         }
@@ -77,16 +77,16 @@ mod tests {
 
     #[test]
     fn a_unit_made_from_a_template_is_that_file_and_both_kinds_of_drop_ins_count() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
         std::fs::write(at("a@.service"), "").unwrap();
         for name in ["a@.service.d", "a@b.service.d"] {
             std::fs::create_dir(at(name)).unwrap();
             std::fs::write(at(name).join("x.conf"), "").unwrap();
             std::fs::write(at(name).join("x.bak"), "").unwrap();
         }
-        let found = files(&[at("nowhere"), folder.path().to_owned()], "a@b");
+        let found = files(&[at("nowhere"), dir.path().to_owned()], "a@b");
         assert_eq!(found, [at("a@.service"), at("a@b.service.d/x.conf"), at("a@.service.d/x.conf")]);
-        assert!(files(&[folder.path().to_owned()], "other.service").is_empty());
+        assert!(files(&[dir.path().to_owned()], "other.service").is_empty());
     }
 }

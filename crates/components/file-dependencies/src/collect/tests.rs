@@ -1,4 +1,4 @@
-//! Tests of collecting, with files made here and with this machine's own.
+//! Tests of dependency collection, with generated files and with the files of this machine.
 
 // needs-packages: resource-agents
 
@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-/// A folder with programs in `bin` and `sbin`, units and agents.
+/// A temporary root directory with `bin`, `sbin`, units and agents.
 struct Machine(tempfile::TempDir);
 
 impl Machine {
     fn new() -> Self {
         let machine = Self(tempfile::tempdir().unwrap());
-        for folder in ["bin", "sbin", "units", "ocf/resource.d/test", "ocf/lib/heartbeat", "lib"] {
-            std::fs::create_dir_all(machine.at(folder)).unwrap();
+        for dir in ["bin", "sbin", "units", "ocf/resource.d/test", "ocf/lib/heartbeat", "lib"] {
+            std::fs::create_dir_all(machine.at(dir)).unwrap();
         }
         machine
     }
@@ -41,7 +41,7 @@ impl Machine {
         collect_files(&self.places(), &[Root::Agent { provider, name, parameters: BTreeMap::new() }])
     }
 
-    /// The files of it that are this machine's own, without its folder.
+    /// Returns the closure's files that are under the temporary root, as relative paths.
     fn own(&self, closure: &Closure) -> Vec<String> {
         let own = closure.files.keys().filter_map(|path| path.strip_prefix(self.at("")).ok());
         own.map(|path| path.display().to_string()).collect()
@@ -64,16 +64,16 @@ fn an_agent_stands_on_what_it_reads_and_calls_and_they_in_turn() {
     let expected =
         ["bin/deep", "bin/other", "bin/tool", "ocf/lib/heartbeat/funcs", "ocf/resource.d/test/agent"];
     assert_eq!(machine.own(&closure), expected, "`help` is a function");
-    assert!(closure.files.keys().any(|path| path.to_string_lossy().contains("libc.so")), "of its shell");
+    assert!(closure.files.keys().any(|path| path.to_string_lossy().contains("libc.so")), "the shell needs libc");
     assert!(closure.problems.is_empty(), "{:?}", closure.problems);
     assert_eq!(
         closure.files[&machine.at("ocf/lib/heartbeat/funcs")],
         Reason::Sourced(machine.at("ocf/resource.d/test/agent"))
     );
-    for folder in ["bin", "sbin"] {
+    for dir in ["bin", "sbin"] {
         assert!(
-            closure.folders.contains(&machine.at(folder)),
-            "a `tool` that comes to {folder} would be another"
+            closure.folders.contains(&machine.at(dir)),
+            "a new `tool` in {dir} could change the result"
         );
     }
 }
@@ -102,7 +102,7 @@ fn each_link_on_the_way_is_a_file_of_its_own_and_circles_end() {
     symlink("b", machine.at("bin/a")).unwrap();
     symlink("a", machine.at("bin/b")).unwrap();
     let closure = collect_files(&places, &[Root::Library { path: machine.at("bin/a"), host: None }]);
-    assert!(closure.problems.iter().any(|it| it.contains("leads nowhere")), "{:?}", closure.problems);
+    assert!(closure.problems.iter().any(|problem| problem.contains("leads nowhere")), "{:?}", closure.problems);
 }
 
 #[test]
@@ -111,8 +111,8 @@ fn what_is_missing_or_damaged_is_told_and_the_rest_is_found() {
     machine.program("ocf/resource.d/test/agent", "#!/opt/none/sh\n. /opt/none/funcs\ntool\n");
     machine.program("bin/tool", "\x7fELF but cut off");
     let closure = machine.agent();
-    assert!(closure.problems.iter().any(|it| it.contains("/opt/none/sh, which is not there")));
-    assert!(closure.problems.iter().any(|it| it.contains("tool")), "{:?}", closure.problems);
+    assert!(closure.problems.iter().any(|problem| problem.contains("/opt/none/sh, which is not there")));
+    assert!(closure.problems.iter().any(|problem| problem.contains("tool")), "{:?}", closure.problems);
     let missing = |root| collect_files(&machine.places(), &[root]).problems.into_iter().next().unwrap();
     assert_eq!(missing(Root::Program("nosuch".to_owned())), "there is no program nosuch");
     assert_eq!(missing(Root::Unit("nosuch".to_owned())), "there is no unit nosuch");
@@ -144,7 +144,7 @@ fn a_unit_stands_on_its_files_and_on_what_it_starts() {
 fn the_programs_of_this_machine_fit_what_they_need() {
     let machine = Machine::new();
     for name in ["sh", "ls", "ip", "nginx"] {
-        if !["/usr/bin", "/usr/sbin", "/bin", "/sbin"].iter().any(|it| Path::new(it).join(name).exists()) {
+        if !["/usr/bin", "/usr/sbin", "/bin", "/sbin"].iter().any(|dir| Path::new(dir).join(name).exists()) {
             eprintln!("SKIPPED: no {name}");
             continue;
         }
@@ -160,9 +160,9 @@ fn the_programs_of_this_machine_fit_what_they_need() {
 #[test]
 fn the_agents_of_this_machine_are_read() {
     let places = SearchPlaces::of_this_machine();
-    let folder = places.ocf_root.join("resource.d/heartbeat");
-    let Ok(entries) = std::fs::read_dir(&folder) else {
-        eprintln!("SKIPPED: no agents in {}", folder.display());
+    let dir = places.ocf_root.join("resource.d/heartbeat");
+    let Ok(entries) = std::fs::read_dir(&dir) else {
+        eprintln!("SKIPPED: no agents in {}", dir.display());
         return;
     };
     let names: Vec<String> =

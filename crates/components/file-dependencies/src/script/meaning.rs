@@ -1,12 +1,12 @@
-//! The files that a script sources and calls, as far as its text tells.
+//! Statically determines the files that a script sources and the programs that it calls.
 
 use super::{Part, Script, Word};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of a variable so many values are kept, and a word becomes so many texts: each branch may give another.
+/// Maximum number of values per variable, and of expansions per word. Each branch may assign a different value.
 const VALUES_MAX: usize = 8;
 
-/// Longer texts are no paths.
+/// Maximum length of a value, in bytes. A longer value cannot be a path.
 const TEXT_MAX: usize = 4 << 10;
 
 /// The values that variables may have.
@@ -16,17 +16,17 @@ pub(crate) struct Variables(BTreeMap<String, Vec<String>>);
 /// The files that a script sources and the programs that it calls.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Meaning {
-    /// Files that it reads as parts of itself.
+    /// Files that the script sources.
     pub(crate) sourced: BTreeSet<String>,
-    /// Words that are commands, or might be.
+    /// Words that are, or might be, command names.
     pub(crate) called: BTreeSet<String>,
 }
 
-/// Words before a command.
+/// Reserved words that may precede a command.
 const KEYWORDS: [&str; 14] =
     ["if", "then", "else", "elif", "do", "while", "until", "!", "{", "}", "time", "fi", "done", "esac"];
 
-/// Commands of the shell's own (POSIX, and bash's), which are no files.
+/// Shell builtins of POSIX and bash, which are not files.
 const BUILTINS: [&str; 52] = [
     ":", ".", "[", "[[", "alias", "bg", "break", "builtin", "case", "cd", "command", "continue", "declare",
     "echo", "eval", "exec", "exit", "export", "false", "fg", "for", "function", "getopts", "hash", "in",
@@ -35,8 +35,7 @@ const BUILTINS: [&str; 52] = [
     "unset", "wait", "]]", "local_",
 ];
 
-/// Commands whose arguments are a command, or the names of programs: the shell's, common tools', and those of OCF's
-/// shell functions.
+/// Commands that take another command or a program name as an argument: builtins, common tools and OCF shell functions.
 const WRAPPERS: [&str; 19] = [
     "exec",
     "command",
@@ -68,7 +67,7 @@ impl Variables {
         }
     }
 
-    /// The texts that a word may be; none, if nobody knows.
+    /// Returns the possible expansions of a word; empty if they are unknown.
     fn texts(&mut self, word: &Word) -> Vec<String> {
         let mut texts = vec![String::new()];
         for part in &word.0 {
@@ -97,19 +96,19 @@ impl Variables {
 }
 
 impl Meaning {
-    /// What a script means, given what variables may hold before it; afterwards they may hold what it gives them.
-    /// `functions` are those that are defined before it, and after it those of its own too.
+    /// Evaluates a script. `variables` and `functions` hold the definitions that precede the script, and are extended
+    /// with the script's own.
     pub(crate) fn from_script(
         script: &Script,
         variables: &mut Variables,
         functions: &mut BTreeSet<String>,
     ) -> Self {
         functions.extend(script.functions.iter().cloned());
-        let mut meaning = Self::default();
+        let mut references = Self::default();
         for command in &script.commands {
-            meaning.command(command, variables, functions);
+            references.command(command, variables, functions);
         }
-        meaning
+        references
     }
 
     fn command(&mut self, words: &[Word], variables: &mut Variables, functions: &BTreeSet<String>) {
@@ -125,7 +124,7 @@ impl Meaning {
         let Some((first, rest)) = words.split_first() else { return };
         let arguments: Vec<Vec<String>> = rest.iter().map(|word| variables.texts(word)).collect();
         for name in variables.texts(first) {
-            // A variable may hold arguments besides: `$IP2UTIL -4 addr`, or `TOOL="ip -4"`.
+            // The expansion may include arguments: `$IP2UTIL -4 addr`, or `TOOL="ip -4"`.
             let Some(name) = name.split_whitespace().next() else { continue };
             match name {
                 ":" => return,
@@ -139,7 +138,7 @@ impl Meaning {
                     }
                 }
                 _ if WRAPPERS.contains(&name) => {
-                    // Which of the arguments is the command is not always to be told: all that can be names.
+                    // It is not always clear which argument is the command, so take all that could be.
                     let names = arguments.iter().flatten().filter(|text| is_name(text));
                     self.called.extend(names.map(|text| first_word(text)));
                     self.call(name, functions);
@@ -162,13 +161,13 @@ fn first_word(text: &str) -> String {
     text.split_whitespace().next().unwrap_or_default().to_owned()
 }
 
-/// Whether a text can be the name or path of a program.
+/// Returns whether `text` could be the name or path of a program.
 fn is_name(text: &str) -> bool {
     let begins = |c: char| c.is_ascii_alphanumeric() || matches!(c, '/' | '_');
     text.starts_with(begins) && !text.contains(['*', '?', '=', '$', '\n'])
 }
 
-/// `NAME=value`: whether it is one.
+/// Applies `word` if it is an assignment (`NAME=value`), and returns whether it is.
 fn assign(word: &Word, variables: &mut Variables) -> bool {
     let Some(Part::Text(first)) = word.0.first() else { return false };
     let Some((name, begin)) = first.split_once('=') else { return false };

@@ -4,13 +4,13 @@ use super::{Part, Script, Word};
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Commands within commands: real scripts have three levels.
+/// Maximum nesting of commands. Real scripts have three levels.
 const DEPTH_MAX: usize = 24;
 
-/// Commands of one script; the longest agent has some thousands.
+/// Maximum number of commands per script. The longest agent has a few thousand.
 const COMMANDS_MAX: usize = 100_000;
 
-/// The token that ends a piece of a script.
+/// The token that terminates a command list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     Text,
@@ -28,16 +28,16 @@ struct Scanner<'t> {
     rest: Peekable<Chars<'t>>,
     script: Script,
     depth: usize,
-    /// How many commands there were when the present line began.
+    /// The number of commands at the start of the current line, or after the last `;`.
     line: usize,
 }
 
-/// A command that is being read.
+/// A partially parsed command.
 #[derive(Default)]
 struct Command {
     words: Vec<Word>,
     word: Option<Word>,
-    /// The next word is where something is read from or written to.
+    /// Whether the next word is the target of a redirection.
     redirects: bool,
     documents: Vec<(String, bool)>,
 }
@@ -67,44 +67,44 @@ impl Command {
 impl Scanner<'_> {
     fn commands(&mut self, end: End) {
         self.depth += 1;
-        let mut now = Command::default();
+        let mut command = Command::default();
         let mut open = 0_usize;
         while let Some(c) = self.rest.next() {
             match c {
-                ' ' | '\t' | '\r' => now.end_word(),
-                '#' if now.word.is_none() => self.pass_line(),
+                ' ' | '\t' | '\r' => command.end_word(),
+                '#' if command.word.is_none() => self.pass_line(),
                 '\n' => {
-                    self.end(&mut now);
-                    self.documents(&mut now);
+                    self.end(&mut command);
+                    self.documents(&mut command);
                     self.line = self.script.commands.len();
                 }
                 ')' if end == End::Parenthesis && open == 0 => break,
                 '`' if end == End::Backquote => break,
-                '(' => self.opens(&mut now, &mut open),
-                ')' => self.closes(&mut now, &mut open),
+                '(' => self.opens(&mut command, &mut open),
+                ')' => self.closes(&mut command, &mut open),
                 ';' | '&' | '|' => {
                     // `&>` and `>&` redirect.
-                    if c == '&' && (self.rest.peek() == Some(&'>') || now.redirects) {
+                    if c == '&' && (self.rest.peek() == Some(&'>') || command.redirects) {
                         continue;
                     }
-                    self.end(&mut now);
+                    self.end(&mut command);
                     if c == ';' {
                         self.line = self.script.commands.len();
                     }
                 }
-                '>' => self.redirects(&mut now),
-                '<' => self.reads(&mut now),
-                _ => self.in_word(&mut now, c),
+                '>' => self.redirects(&mut command),
+                '<' => self.reads(&mut command),
+                _ => self.in_word(&mut command, c),
             }
         }
-        self.end(&mut now);
+        self.end(&mut command);
         self.depth -= 1;
     }
 
-    fn end(&mut self, now: &mut Command) {
-        now.end_word();
-        now.redirects = false;
-        let words = std::mem::take(&mut now.words);
+    fn end(&mut self, command: &mut Command) {
+        command.end_word();
+        command.redirects = false;
+        let words = std::mem::take(&mut command.words);
         if !words.is_empty() && self.script.commands.len() < COMMANDS_MAX {
             self.script.commands.push(words);
         }
@@ -114,39 +114,39 @@ impl Scanner<'_> {
         while self.rest.next_if(|c| *c != '\n').is_some() {}
     }
 
-    /// `name()` defines a function, `(` begins a command, `((` a sum.
-    fn opens(&mut self, now: &mut Command, open: &mut usize) {
+    /// Handles `(`: `name()` defines a function, `(` starts a subshell, and `((` an arithmetic expression.
+    fn opens(&mut self, command: &mut Command, open: &mut usize) {
         if self.rest.next_if_eq(&'(').is_some() {
             self.skip_sum();
-            now.part(Part::Unknown);
+            command.part(Part::Unknown);
             return;
         }
         if self.rest.peek() == Some(&')') {
             self.rest.next();
-            now.end_word();
-            if let [.., word] = now.words.as_slice() {
+            command.end_word();
+            if let [.., word] = command.words.as_slice() {
                 self.script.functions.push(word.to_string());
             }
-            now.words.clear();
+            command.words.clear();
             return;
         }
-        self.end(now);
+        self.end(command);
         *open += 1;
     }
 
-    /// A command in parentheses ends, or a pattern of `case`, which is no command.
-    fn closes(&mut self, now: &mut Command, open: &mut usize) {
+    /// Handles `)`, which ends a subshell or a `case` pattern. A pattern is not a command.
+    fn closes(&mut self, command: &mut Command, open: &mut usize) {
         if *open == 0 {
-            now.end_word();
-            now.words.clear();
-            // `a|b)`: what looked like commands were its other words.
+            command.end_word();
+            command.words.clear();
+            // In `a|b)`, the alternatives were mistaken for commands: remove them.
             let words = self.script.commands.get(self.line..).unwrap_or_default();
             if words.iter().all(|words| words.len() == 1) {
                 self.script.commands.truncate(self.line);
             }
         } else {
             *open -= 1;
-            self.end(now);
+            self.end(command);
         }
     }
 
@@ -162,32 +162,32 @@ impl Scanner<'_> {
         }
     }
 
-    fn redirects(&mut self, now: &mut Command) {
-        // The number before it belongs to it: `2>`.
+    fn redirects(&mut self, command: &mut Command) {
+        // A preceding file descriptor number is part of the redirection: `2>`.
         let is_number =
             |word: &Word| matches!(word.0.as_slice(), [Part::Text(text)] if text.parse::<u8>().is_ok());
-        if now.word.as_ref().is_some_and(is_number) {
-            now.word = None;
+        if command.word.as_ref().is_some_and(is_number) {
+            command.word = None;
         }
-        now.end_word();
+        command.end_word();
         while self.rest.next_if(|c| matches!(c, '>' | '|' | '&')).is_some() {}
-        now.redirects = true;
+        command.redirects = true;
     }
 
-    fn reads(&mut self, now: &mut Command) {
-        now.end_word();
+    fn reads(&mut self, command: &mut Command) {
+        command.end_word();
         if self.rest.next_if_eq(&'(').is_some() {
             self.inner(End::Parenthesis);
-            now.part(Part::Unknown);
+            command.part(Part::Unknown);
             return;
         }
         if self.rest.next_if_eq(&'<').is_none() {
             while self.rest.next_if(|c| matches!(c, '&' | '>')).is_some() {}
-            now.redirects = true;
+            command.redirects = true;
             return;
         }
         if self.rest.next_if_eq(&'<').is_some() {
-            now.redirects = true; // `<<<`: a text
+            command.redirects = true; // `<<<`: a here-string
             return;
         }
         let tabs = self.rest.next_if_eq(&'-').is_some();
@@ -199,13 +199,13 @@ impl Scanner<'_> {
             }
         }
         if !delimiter.is_empty() {
-            now.documents.push((delimiter, tabs));
+            command.documents.push((delimiter, tabs));
         }
     }
 
-    /// Passes over the here-documents that begin on the line before.
-    fn documents(&mut self, now: &mut Command) {
-        for (delimiter, tabs) in std::mem::take(&mut now.documents) {
+    /// Skips the here-documents that the preceding line opened.
+    fn documents(&mut self, command: &mut Command) {
+        for (delimiter, tabs) in std::mem::take(&mut command.documents) {
             loop {
                 let mut line = String::new();
                 while let Some(c) = self.rest.next_if(|c| *c != '\n') {
@@ -219,45 +219,45 @@ impl Scanner<'_> {
         }
     }
 
-    fn in_word(&mut self, now: &mut Command, c: char) {
+    fn in_word(&mut self, command: &mut Command, c: char) {
         match c {
             '\\' => match self.rest.next() {
                 Some('\n') | None => {}
-                Some(c) => now.text(c),
+                Some(c) => command.text(c),
             },
             '\'' => {
-                now.word.get_or_insert_default();
+                command.word.get_or_insert_default();
                 while let Some(c) = self.rest.next().filter(|c| *c != '\'') {
-                    now.text(c);
+                    command.text(c);
                 }
             }
-            '"' => self.quoted(now),
-            '$' => self.dollar(now),
+            '"' => self.quoted(command),
+            '$' => self.dollar(command),
             '`' => {
                 self.inner(End::Backquote);
-                now.part(Part::Unknown);
+                command.part(Part::Unknown);
             }
-            c => now.text(c),
+            c => command.text(c),
         }
     }
 
-    fn quoted(&mut self, now: &mut Command) {
-        now.word.get_or_insert_default();
+    fn quoted(&mut self, command: &mut Command) {
+        command.word.get_or_insert_default();
         while let Some(c) = self.rest.next() {
             match c {
                 '"' => return,
-                '\\' => now.text(self.rest.next().unwrap_or('\\')),
-                '$' => self.dollar(now),
+                '\\' => command.text(self.rest.next().unwrap_or('\\')),
+                '$' => self.dollar(command),
                 '`' => {
                     self.inner(End::Backquote);
-                    now.part(Part::Unknown);
+                    command.part(Part::Unknown);
                 }
-                c => now.text(c),
+                c => command.text(c),
             }
         }
     }
 
-    fn dollar(&mut self, now: &mut Command) {
+    fn dollar(&mut self, command: &mut Command) {
         match self.rest.peek() {
             Some('(') => {
                 self.rest.next();
@@ -266,23 +266,23 @@ impl Scanner<'_> {
                 } else {
                     self.inner(End::Parenthesis);
                 }
-                now.part(Part::Unknown);
+                command.part(Part::Unknown);
             }
             Some('{') => {
                 self.rest.next();
                 let part = self.braced();
-                now.part(part);
+                command.part(part);
             }
             Some(c) if c.is_ascii_alphabetic() || *c == '_' => {
                 let name = self.name();
-                now.part(Part::Variable { name, default: None, assigns: false });
+                command.part(Part::Variable { name, default: None, assigns: false });
             }
             Some(c) if c.is_ascii_digit() || "@*#?$!-".contains(*c) => {
                 self.rest.next();
-                now.part(Part::Unknown);
+                command.part(Part::Unknown);
             }
             Some('\'' | '"') => {}
-            _ => now.text('$'),
+            _ => command.text('$'),
         }
     }
 
@@ -294,7 +294,7 @@ impl Scanner<'_> {
         name
     }
 
-    /// What is between `${` and `}`: a name, and perhaps what it is otherwise.
+    /// Parses the text between `${` and `}`: a name and an optional default.
     fn braced(&mut self) -> Part {
         let name = self.name();
         self.rest.next_if_eq(&':');

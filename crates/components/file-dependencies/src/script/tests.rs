@@ -1,17 +1,17 @@
-//! Scripts in a line or two, and what they call.
+//! Tests of the script parser with short scripts.
 
 use super::*;
 use std::collections::BTreeSet;
 
-/// What a script calls and sources, in words.
+/// Summarizes the files that a script sources and the programs that it calls.
 fn meaning(text: &str) -> String {
     let script = read(text.as_bytes());
-    let meaning = Meaning::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
-    let said = |what: &str, names: &BTreeSet<String>| match names.is_empty() {
+    let references = Meaning::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
+    let format_list = |what: &str, names: &BTreeSet<String>| match names.is_empty() {
         true => String::new(),
         false => format!("{what} {}; ", names.iter().cloned().collect::<Vec<_>>().join(" ")),
     };
-    format!("{}{}", said("reads", &meaning.sourced), said("calls", &meaning.called))
+    format!("{}{}", format_list("reads", &references.sourced), format_list("calls", &references.called))
         .trim_end_matches("; ")
         .to_owned()
 }
@@ -118,13 +118,13 @@ mod any {
         #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
         #[test]
-        fn any_bytes_are_read(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
             let script = read(&bytes);
             Meaning::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
         }
 
         #[test]
-        fn anything_that_looks_like_a_script_is_read(text in "[a-b $(){}`'\"\\\\;|&<>=:\n#-]{0,200}") {
+        fn shell_like_text_does_not_panic(text in "[a-b $(){}`'\"\\\\;|&<>=:\n#-]{0,200}") {
             let script = read(text.as_bytes());
             Meaning::from_script(&script, &mut Variables::default(), &mut BTreeSet::new());
         }
