@@ -1,11 +1,11 @@
-//! Puts files where they belong, each as a whole: after a power cut it is the old one or the new one, never a part.
+//! Replaces files atomically: after a power failure, a path has either its old or its new content, never a mixture.
 //!
-//! * [`Store`]: what files held, by its BLAKE3. Whatever comes out of it is what went in, or an error.
-//! * [`Piece`] and [`place`]: a file, a link or nothing, at a path, with its owner and permissions.
-//! * [`write_whole`]: a file of our own.
+//! * [`Store`]: file contents, addressed by their BLAKE3 hash. A read returns exactly what was stored, or an error.
+//! * [`PathState`] and [`apply_path_state`]: install a file or link with its owner and permissions, or remove one.
+//! * [`write_atomic`]: writes one of Steadfast's own files.
 //!
-//! What it deliberately does not do: it decides nothing. What a path should hold comes in as a value; what to do about
-//! one that cannot be replaced is its caller's to know.
+//! This crate makes no decisions. The caller passes the desired state of a path, and handles paths that cannot be
+//! replaced.
 
 mod piece;
 mod place;

@@ -1,4 +1,4 @@
-//! The content of a path: a file, a link or nothing, with its owner and permissions.
+//! The state of a path: a file, a symbolic link or nothing, with its owner and permissions.
 
 use model::ContentHash;
 use rustix::fs::{getxattr, listxattr};
@@ -8,26 +8,26 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// An attribute of a file is no longer than this (xattr(7)).
+/// Maximum size of an extended attribute, in bytes (xattr(7)).
 const ATTRIBUTE_MAX: usize = 64 << 10;
 
-/// The present or wanted content of a path.
+/// The current or desired state of a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Piece {
     /// Content of the path.
     pub holds: Holds,
-    /// Who may do what with it; of a link its owner alone counts, of nothing none of it.
+    /// Owner and permissions. Only the owner applies to a link, and nothing applies to an absent path.
     pub access: Access,
 }
 
 /// The content of a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Holds {
-    /// Nothing.
+    /// The path does not exist.
     Nothing,
-    /// A file of that content.
+    /// A regular file with this hash.
     File(ContentHash),
-    /// A link to there, as it is written.
+    /// A symbolic link with this unresolved target.
     Link(String),
 }
 
@@ -36,36 +36,36 @@ pub enum Holds {
 pub struct Access {
     /// Permissions, as in chmod(1).
     pub mode: u32,
-    /// Its owner.
+    /// User ID of the owner.
     pub uid: u32,
-    /// Its group.
+    /// Group ID.
     pub gid: u32,
-    /// What else the file system keeps of it, by name: capabilities, labels, lists of access (xattr(7)).
+    /// Extended attributes by name, such as capabilities, security labels and ACLs (xattr(7)).
     pub attributes: BTreeMap<String, Vec<u8>>,
 }
 
-/// Reads the present content of a path.
+/// Reads the current state of a path.
 ///
 /// # Errors
-/// It cannot be read, or is neither file nor link.
+/// The path cannot be read, or is neither a regular file nor a symbolic link.
 pub fn look(path: &Path) -> io::Result<Piece> {
-    let found = match std::fs::symlink_metadata(path) {
-        Ok(found) => found,
+    let metadata = match std::fs::symlink_metadata(path) {
+        Ok(stat) => stat,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Ok(Piece { holds: Holds::Nothing, access: Access::default() });
         }
         Err(error) => return Err(error),
     };
-    let (uid, gid) = (found.uid(), found.gid());
-    if found.is_symlink() {
+    let (uid, gid) = (metadata.uid(), metadata.gid());
+    if metadata.is_symlink() {
         let target = std::fs::read_link(path)?;
         let target = target.into_os_string().into_string();
-        let target = target.map_err(|_| io::Error::other("it is a link to a path that is no text"))?;
+        let target = target.map_err(|_| io::Error::other("the link target is not valid UTF-8"))?;
         let access = Access { mode: 0, uid, gid, attributes: BTreeMap::new() };
         return Ok(Piece { holds: Holds::Link(target), access });
     }
-    if !found.is_file() {
-        return Err(io::Error::other("it is neither a file nor a link"));
+    if !metadata.is_file() {
+        return Err(io::Error::other("not a regular file or symbolic link"));
     }
     let mut file = File::open(path)?;
     let (mut hasher, mut chunk) = (blake3::Hasher::new(), vec![0; 128 << 10]);
@@ -75,21 +75,21 @@ pub fn look(path: &Path) -> io::Result<Piece> {
             read => hasher.update(&chunk[..read]),
         };
     }
-    let access = Access { mode: found.mode() & 0o7777, uid, gid, attributes: attributes(path) };
+    let access = Access { mode: metadata.mode() & 0o7777, uid, gid, attributes: attributes(path) };
     Ok(Piece { holds: Holds::File(ContentHash(*hasher.finalize().as_bytes())), access })
 }
 
-/// The extended attributes of a file; none where the file system keeps none.
+/// Reads the extended attributes of a file. Empty if the file system does not support them.
 pub(crate) fn attributes(path: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut names = vec![0; ATTRIBUTE_MAX];
     let Ok(length) = listxattr(path, &mut names[..]) else { return BTreeMap::new() };
     let names = names[..length].split(|byte| *byte == 0).filter(|name| !name.is_empty());
-    let one = |name: &[u8]| {
+    let read_attribute = |name: &[u8]| {
         let name = std::str::from_utf8(name).ok()?;
         let mut value = vec![0; ATTRIBUTE_MAX];
         let length = getxattr(path, name, &mut value[..]).ok()?;
         value.truncate(length);
         Some((name.to_owned(), value))
     };
-    names.filter_map(one).collect()
+    names.filter_map(read_attribute).collect()
 }

@@ -1,9 +1,8 @@
-//! Putting a piece at a path.
+//! Atomically replaces the content of a path.
 //!
-//! In this order, each step after the one before is durable: it is written beside its place under a name of ours,
-//! gets its owner, permissions and attributes, is made durable, is renamed over what is there, and the folder is made
-//! durable. A power cut anywhere leaves the old or the new one, and at most a file of our name, which [`sweep`]
-//! removes.
+//! The steps are, in order: write a temporary file in the same directory; set its owner, permissions and attributes;
+//! sync it; rename it over the target; sync the directory. A power failure at any point leaves the old or the new
+//! file, and at most one temporary file, which [`remove_temp_files`] removes.
 
 use crate::piece::{Access, Holds, Piece, attributes, look};
 use crate::store::{Store, StoreError};
@@ -15,52 +14,52 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-/// What stands beside its place begins so.
+/// Name prefix of temporary files.
 const FRESH: &str = ".steadfast-new.";
 
-/// The errors of putting a piece at its path.
+/// An error in replacing the content of a path.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
-    /// What it should hold is not to be had.
-    #[error("{}: {source}", path.display())]
+    /// The new content cannot be copied from the store.
+    #[error("cannot install {}: {source}", path.display())]
     Content {
-        /// Where it belongs.
+        /// The target path.
         path: PathBuf,
         /// The cause.
         source: StoreError,
     },
-    /// Something else is there, which is not to be replaced.
-    #[error("{}: {what}; {next}", path.display())]
+    /// An obstacle that an administrator must remove prevents the change.
+    #[error("cannot change {} because {what}; {next}", path.display())]
     InTheWay {
-        /// Where it belongs.
+        /// The target path.
         path: PathBuf,
-        /// Kind of the file that is there.
+        /// Description of the obstacle.
         what: &'static str,
-        /// The command that helps.
+        /// The remedy, with its command.
         next: String,
     },
-    /// The file system says no.
+    /// A file system operation failed.
     #[error("cannot {doing} {}: {source}", path.display())]
     Io {
-        /// Where it belongs.
+        /// The target path.
         path: PathBuf,
-        /// What was being done.
+        /// The failed operation, as a verb phrase.
         doing: &'static str,
         /// The cause.
         source: io::Error,
     },
 }
 
-/// Puts a piece at a path. What has the right content already keeps its number (inode), so that nobody who uses it is
-/// left with a replaced file; only its owner and permissions are put right.
+/// Brings a path into the given state. A file that already has the right content keeps its inode, so that running
+/// processes are not left with a replaced file; only its owner, permissions and attributes are corrected.
 ///
 /// # Errors
-/// [`PlaceError`]; then what was there is there still, unless only the folder could not be made durable.
-pub fn place(path: &Path, piece: &Piece, store: &Store) -> Result<(), PlaceError> {
-    place_with(path, piece, store, &mut |_| Ok(()))
+/// On error the previous content is unchanged, unless only the final sync of the directory failed.
+pub fn place(path: &Path, state: &Piece, store: &Store) -> Result<(), PlaceError> {
+    place_with(path, state, store, &mut |_| Ok(()))
 }
 
-/// The steps, for tests that stop between them.
+/// The steps of a replacement, so that tests can interrupt it before each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Write,
@@ -72,51 +71,51 @@ pub(crate) enum Step {
 
 pub(crate) fn place_with(
     path: &Path,
-    piece: &Piece,
+    state: &Piece,
     store: &Store,
     before: &mut dyn FnMut(Step) -> io::Result<()>,
 ) -> Result<(), PlaceError> {
     let failed = |doing| move |source| PlaceError::Io { path: path.to_owned(), doing, source };
     if std::fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
         let (what, next) =
-            ("a folder is in its place", format!("move it away: mv {0} {0}.away", path.display()));
+            ("the path is a directory", format!("move it away with `mv {0} {0}.away`", path.display()));
         return Err(PlaceError::InTheWay { path: path.to_owned(), what, next });
     }
-    if amend(path, piece).map_err(failed("give its permissions to"))? {
+    if amend(path, state).map_err(failed("set the permissions of"))? {
         return Ok(());
     }
-    let folder = path.parent().unwrap_or(Path::new("/"));
-    if piece.holds == Holds::Nothing {
+    let dir = path.parent().unwrap_or(Path::new("/"));
+    if state.holds == Holds::Nothing {
         before(Step::Rename).map_err(failed("remove"))?;
         return match std::fs::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(refused(path, "remove", error)),
             Ok(()) => {
-                before(Step::SyncFolder).map_err(failed("make durable"))?;
-                sync_folder(folder).map_err(failed("make durable"))
+                before(Step::SyncFolder).map_err(failed("sync the directory of"))?;
+                sync_folder(dir).map_err(failed("sync the directory of"))
             }
         };
     }
-    make_folder(folder).map_err(failed("make the folder of"))?;
-    let fresh = beside(path);
-    let done = put(path, &fresh, piece, store, before);
+    make_folder(dir).map_err(failed("create the directory of"))?;
+    let temp = beside(path);
+    let done = put(path, &temp, state, store, before);
     if done.is_err() {
-        // Whatever else went wrong: nobody finds it under this name.
-        let _ = std::fs::remove_file(&fresh);
+        // Best effort: the original error matters more, and nothing uses the file under its temporary name.
+        let _ = std::fs::remove_file(&temp);
     }
     done?;
-    before(Step::SyncFolder).map_err(failed("make durable"))?;
-    sync_folder(folder).map_err(failed("make durable"))
+    before(Step::SyncFolder).map_err(failed("sync the directory of"))?;
+    sync_folder(dir).map_err(failed("sync the directory of"))
 }
 
-/// Whether a file has the right content, and now the right owner and permissions too.
-fn amend(path: &Path, piece: &Piece) -> io::Result<bool> {
-    let Holds::File(_) = piece.holds else { return Ok(false) };
-    // What cannot be looked at is replaced.
-    let Some(there) = look(path).ok().filter(|there| there.holds == piece.holds) else { return Ok(false) };
-    let (is, wanted) = (&there.access, &piece.access);
-    let noted = wanted.attributes.is_empty() || is.attributes == wanted.attributes;
-    if (is.mode, is.uid, is.gid) != (wanted.mode, wanted.uid, wanted.gid) || !noted {
+/// If the file already has the right content, corrects its metadata in place and returns `true`.
+fn amend(path: &Path, state: &Piece) -> io::Result<bool> {
+    let Holds::File(_) = state.holds else { return Ok(false) };
+    // An unreadable file is replaced.
+    let Some(there) = look(path).ok().filter(|there| there.holds == state.holds) else { return Ok(false) };
+    let (actual, wanted) = (&there.access, &state.access);
+    let attributes_match = wanted.attributes.is_empty() || actual.attributes == wanted.attributes;
+    if (actual.mode, actual.uid, actual.gid) != (wanted.mode, wanted.uid, wanted.gid) || !attributes_match {
         let file = File::open(path)?;
         give(&file, path, path, wanted)?;
         file.sync_all()?;
@@ -126,65 +125,65 @@ fn amend(path: &Path, piece: &Piece) -> io::Result<bool> {
 
 fn put(
     path: &Path,
-    fresh: &Path,
-    piece: &Piece,
+    temp: &Path,
+    state: &Piece,
     store: &Store,
     before: &mut dyn FnMut(Step) -> io::Result<()>,
 ) -> Result<(), PlaceError> {
     let failed = |doing| move |source| PlaceError::Io { path: path.to_owned(), doing, source };
     before(Step::Write).map_err(failed("write"))?;
-    // One that a former life left.
-    let _ = std::fs::remove_file(fresh);
-    match &piece.holds {
+    // Remove a temporary file left by an interrupted attempt.
+    let _ = std::fs::remove_file(temp);
+    match &state.holds {
         Holds::Nothing => return Ok(()),
         Holds::Link(target) => {
-            symlink(target, fresh).map_err(failed("write"))?;
-            before(Step::Access).map_err(failed("give its owner to"))?;
-            own(fresh, &piece.access).map_err(failed("give its owner to"))?;
+            symlink(target, temp).map_err(failed("write"))?;
+            before(Step::Access).map_err(failed("set the owner of"))?;
+            own(temp, &state.access).map_err(failed("set the owner of"))?;
         }
         Holds::File(hash) => {
             let mut file = OpenOptions::new()
                 .create_new(true)
                 .write(true)
                 .mode(0o600)
-                .open(fresh)
+                .open(temp)
                 .map_err(|error| refused(path, "write", error))?;
             store
                 .read(hash, &mut file)
                 .map_err(|source| PlaceError::Content { path: path.to_owned(), source })?;
-            before(Step::Access).map_err(failed("give its permissions to"))?;
-            give(&file, fresh, path, &piece.access).map_err(failed("give its permissions to"))?;
-            before(Step::Sync).map_err(failed("make durable"))?;
-            file.sync_all().map_err(failed("make durable"))?;
+            before(Step::Access).map_err(failed("set the permissions of"))?;
+            give(&file, temp, path, &state.access).map_err(failed("set the permissions of"))?;
+            before(Step::Sync).map_err(failed("sync"))?;
+            file.sync_all().map_err(failed("sync"))?;
         }
     }
     before(Step::Rename).map_err(failed("replace"))?;
-    std::fs::rename(fresh, path).map_err(|error| refused(path, "replace", error))
+    std::fs::rename(temp, path).map_err(|error| refused(path, "replace", error))
 }
 
-/// An error, with the remedy for the administrator.
+/// Converts an I/O error, and adds a remedy if the cause is a known obstacle.
 fn refused(path: &Path, doing: &'static str, source: io::Error) -> PlaceError {
     let shown = path.display();
     let (what, next) = match source.raw_os_error().map(Errno::from_raw_os_error) {
-        Some(Errno::BUSY) => ("something is mounted over it", format!("umount {shown}")),
+        Some(Errno::BUSY) => ("the path is a mount point", format!("run `umount {shown}`")),
         Some(Errno::PERM) => {
-            ("it, or its folder, may not be changed", format!("lsattr {shown}; chattr -i {shown}"))
+            ("the file or its directory is write-protected", format!("run `lsattr {shown}; chattr -i {shown}`"))
         }
-        Some(Errno::ROFS) => ("its file system is mounted read-only", format!("findmnt --target {shown}")),
+        Some(Errno::ROFS) => ("its file system is mounted read-only", format!("see `findmnt --target {shown}`")),
         _ => return PlaceError::Io { path: path.to_owned(), doing, source },
     };
     PlaceError::InTheWay { path: path.to_owned(), what, next }
 }
 
-/// Owner first: a change of owner takes away set-user-ID and capabilities.
-fn give(file: &File, fresh: &Path, path: &Path, access: &Access) -> io::Result<()> {
-    own(fresh, access)?;
+/// Sets the owner, mode and attributes. The owner comes first, because chown clears set-user-ID and capabilities.
+fn give(file: &File, temp: &Path, path: &Path, access: &Access) -> io::Result<()> {
+    own(temp, access)?;
     file.set_permissions(Permissions::from_mode(access.mode))?;
-    // Of a file whose attributes nobody has noted, those that it has now stay.
-    let now = if access.attributes.is_empty() { attributes(path) } else { access.attributes.clone() };
-    for (name, value) in now {
-        match setxattr(fresh, name.as_str(), &value, XattrFlags::empty()) {
-            // Another kind of file system keeps none.
+    // If no attributes were recorded, preserve those of the existing file.
+    let xattrs = if access.attributes.is_empty() { attributes(path) } else { access.attributes.clone() };
+    for (name, value) in xattrs {
+        match setxattr(temp, name.as_str(), &value, XattrFlags::empty()) {
+            // Not every file system supports extended attributes.
             Err(Errno::OPNOTSUPP) | Ok(()) => {}
             Err(error) => return Err(error.into()),
         }
@@ -197,12 +196,12 @@ fn own(path: &Path, access: &Access) -> io::Result<()> {
     Ok(chownat(CWD, path, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-fn make_folder(folder: &Path) -> io::Result<()> {
-    if folder.is_dir() {
+fn make_folder(dir: &Path) -> io::Result<()> {
+    if dir.is_dir() {
         return Ok(());
     }
-    DirBuilder::new().recursive(true).mode(0o755).create(folder)?;
-    folder.ancestors().skip(1).try_for_each(sync_folder)
+    DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
+    dir.ancestors().skip(1).try_for_each(sync_folder)
 }
 
 fn beside(path: &Path) -> PathBuf {
@@ -211,10 +210,10 @@ fn beside(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// Removes what a power cut has left beside these paths.
+/// Removes the temporary files that an interrupted replacement of these paths left behind.
 pub fn sweep<'p>(paths: impl IntoIterator<Item = &'p Path>) {
     for path in paths {
-        // It is mostly not there.
+        // Usually there is none.
         let _ = std::fs::remove_file(beside(path));
     }
 }

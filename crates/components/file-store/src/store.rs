@@ -1,8 +1,8 @@
-//! A content-addressed store: what files held, under the name of its hash.
+//! A content-addressed store of blobs.
 //!
-//! `AB/CDEF…`, the BLAKE3 in hexadecimal, in folders by its first byte. A file is there or not, never a part of it:
-//! it is written beside, made durable, and renamed. What is read is hashed again; a disk that has forgotten something
-//! is found out before it is put anywhere, and what is damaged is removed, so that it can be fetched again.
+//! A blob's path is `AB/CDEF…`: its hexadecimal BLAKE3 hash, with the first byte as the directory. Writes are atomic
+//! (temporary file, sync, rename). Reads verify the hash, so that disk corruption is detected before a file is
+//! installed. A corrupt blob is removed, so that it can be fetched again.
 
 use crate::whole::sync_folder;
 use model::ContentHash;
@@ -14,21 +14,21 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What is not finished is called so.
+/// File name extension of partially written blobs.
 const PART: &str = "part";
 
-/// After so long nobody will finish it: a life before has left it.
+/// A partial file of this age was abandoned by an earlier process.
 const PART_MAX: Duration = Duration::from_secs(86_400);
 
-/// Two may take in the same at the same time.
+/// Makes the names of partial files unique, because the same blob may be stored concurrently.
 static PARTS: AtomicU64 = AtomicU64::new(0);
 
 const CHUNK: usize = 128 << 10;
 
-/// The errors of the store.
+/// An error of the store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The file system says no.
+    /// An I/O operation failed.
     #[error("{}: {source}", path.display())]
     Io {
         /// Path of the file.
@@ -36,78 +36,78 @@ pub enum StoreError {
         /// The cause.
         source: io::Error,
     },
-    /// What came is not what was announced.
-    #[error("what came is not {wanted}, but {found}")]
+    /// The received data does not match the expected hash.
+    #[error("hash mismatch (expected {wanted}, found {found})")]
     Another {
-        /// What was announced.
+        /// The expected hash.
         wanted: ContentHash,
-        /// The hash of the bytes that came.
+        /// The hash of the received data.
         found: ContentHash,
     },
-    /// It is not in the store.
-    #[error("{0} is not in the store")]
+    /// The blob is not in the store.
+    #[error("blob {0} is not in the store")]
     Absent(ContentHash),
-    /// It was in the store, and is not what it was. It has been removed.
-    #[error("{0} was damaged in the store; it has been removed")]
+    /// The stored blob did not match its hash, and was removed.
+    #[error("blob {0} was corrupt and has been removed from the store")]
     Damaged(ContentHash),
 }
 
-/// A store.
+/// A content-addressed store in a directory.
 #[derive(Debug, Clone)]
 pub struct Store {
     folder: PathBuf,
 }
 
 impl Store {
-    /// The store in that folder, which is made if need be. What has not been finished for a day is removed.
+    /// Opens the store, creating its directory if necessary. Removes partial files that are at least a day old.
     ///
     /// # Errors
-    /// Those of the file system.
-    pub fn open(folder: &Path) -> Result<Self, StoreError> {
-        let store = Self { folder: folder.to_owned() };
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-        made.map_err(|source| io_at(folder, source))?;
+    /// The directory cannot be created or listed.
+    pub fn open(dir: &Path) -> Result<Self, StoreError> {
+        let store = Self { folder: dir.to_owned() };
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        made.map_err(|source| io_at(dir, source))?;
         for path in store.files()? {
             let is_part = path.extension().is_some_and(|extension| extension == PART);
             if is_part && is_older(&path, PART_MAX) {
-                // Another may have been faster.
+                // Another process may have removed it first.
                 let _ = std::fs::remove_file(&path);
             }
         }
         Ok(store)
     }
 
-    /// Whether it is there. Whether it is whole shows when it is read.
+    /// Returns whether a blob exists. Its integrity is checked only when it is read.
     #[must_use]
     pub fn has(&self, hash: &ContentHash) -> bool {
         self.path(hash).exists()
     }
 
-    /// Takes in what is read, if it is what it should be; how many bytes that were.
+    /// Stores the data from `from` if it matches the hash `wanted`. Returns the number of bytes stored.
     ///
     /// # Errors
-    /// [`StoreError`]; then nothing was taken in.
+    /// The hash does not match, or an I/O operation fails. No partial or mismatching blob is ever stored.
     pub fn put(&self, wanted: &ContentHash, from: &mut dyn Read) -> Result<u64, StoreError> {
         let path = self.path(wanted);
-        let folder = path.parent().unwrap_or(&self.folder).to_owned();
-        let is_new = !folder.exists();
+        let dir = path.parent().unwrap_or(&self.folder).to_owned();
+        let is_new = !dir.exists();
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&folder)
-            .map_err(|error| io_at(&folder, error))?;
+            .create(&dir)
+            .map_err(|error| io_at(&dir, error))?;
         let number = PARTS.fetch_add(1, Ordering::Relaxed);
         let part = path.with_extension(format!("{}-{number}.{PART}", std::process::id()));
         let done = self.write(wanted, from, &part).and_then(|length| {
             std::fs::rename(&part, &path).map_err(|error| io_at(&path, error))?;
-            sync_folder(&folder).map_err(|error| io_at(&folder, error))?;
+            sync_folder(&dir).map_err(|error| io_at(&dir, error))?;
             if is_new {
                 sync_folder(&self.folder).map_err(|error| io_at(&self.folder, error))?;
             }
             Ok(length)
         });
         if done.is_err() {
-            // It is no part of anything, whatever else went wrong.
+            // Best effort: a partial file is never served as a blob.
             let _ = std::fs::remove_file(&part);
         }
         done
@@ -125,11 +125,11 @@ impl Store {
         Ok(length)
     }
 
-    /// Writes out what is stored under this hash; how many bytes that were. What was written is to be thrown away if
-    /// this fails.
+    /// Copies a blob to `into` and verifies its hash. Returns the number of bytes. On error, the caller must discard
+    /// the data already written.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The blob is missing or corrupt, or an I/O operation fails.
     pub fn read(&self, wanted: &ContentHash, into: &mut dyn Write) -> Result<u64, StoreError> {
         let path = self.path(wanted);
         let mut file = match File::open(&path) {
@@ -145,10 +145,10 @@ impl Store {
         Ok(length)
     }
 
-    /// A file with what is stored under this hash, to be sent elsewhere, where it is hashed again.
+    /// Opens a blob without verifying it, for sending to a receiver that verifies the hash.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The blob is missing or cannot be opened.
     pub fn open_file(&self, wanted: &ContentHash) -> Result<File, StoreError> {
         let path = self.path(wanted);
         File::open(&path).map_err(|error| match error.kind() {
@@ -157,11 +157,11 @@ impl Store {
         })
     }
 
-    /// Removes everything else that has been here for as long as that; how many bytes that freed. Who brings something
-    /// needs a moment to say what for.
+    /// Removes the files that are not in `wanted` and are at least `age` old. Returns the number of bytes freed. The
+    /// minimum age gives a writer time to reference a new blob.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store cannot be listed, or a file cannot be removed.
     pub fn retain_only(&self, wanted: &BTreeSet<ContentHash>, age: Duration) -> Result<u64, StoreError> {
         let wanted: BTreeSet<PathBuf> = wanted.iter().map(|hash| self.path(hash)).collect();
         let mut freed = 0;
@@ -177,20 +177,20 @@ impl Store {
 
     fn path(&self, hash: &ContentHash) -> PathBuf {
         let text = hash.to_string();
-        let (folder, name) = text.split_at(2);
-        self.folder.join(folder).join(name)
+        let (dir, name) = text.split_at(2);
+        self.folder.join(dir).join(name)
     }
 
     fn files(&self) -> Result<Vec<PathBuf>, StoreError> {
         let mut files = Vec::new();
         let read = |path: &Path| std::fs::read_dir(path).map_err(|error| io_at(path, error));
-        for folder in read(&self.folder)? {
-            let folder = folder.map_err(|error| io_at(&self.folder, error))?.path();
-            if !folder.is_dir() {
+        for dir in read(&self.folder)? {
+            let dir = dir.map_err(|error| io_at(&self.folder, error))?.path();
+            if !dir.is_dir() {
                 continue;
             }
-            for file in read(&folder)? {
-                files.push(file.map_err(|error| io_at(&folder, error))?.path());
+            for file in read(&dir)? {
+                files.push(file.map_err(|error| io_at(&dir, error))?.path());
             }
         }
         Ok(files)
@@ -202,7 +202,7 @@ fn is_older(path: &Path, age: Duration) -> bool {
     changed.and_then(|at| at.elapsed().ok()).is_some_and(|since| since >= age)
 }
 
-/// Copies and hashes.
+/// Copies a stream. Returns its hash and length.
 fn copy(from: &mut dyn Read, into: &mut dyn Write) -> io::Result<(ContentHash, u64)> {
     let (mut hasher, mut chunk, mut length) = (blake3::Hasher::new(), vec![0; CHUNK], 0);
     loop {

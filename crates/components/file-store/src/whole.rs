@@ -1,27 +1,27 @@
-//! Files of our own, private to their owner.
+//! Atomic writes of Steadfast's own private files.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// Replaces a file as a whole: after a power cut it is the old one or the new one. Readable by its owner alone.
+/// Replaces a file atomically: after a power failure it has either the old or the new content. The mode is 0600.
 ///
 /// # Errors
-/// Those of the file system; then the old file stands.
+/// An I/O operation fails. The old file remains, unless only the final sync of the directory failed.
 pub fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let fresh = path.with_extension("new");
-    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&fresh)?;
+    let temp = path.with_extension("new");
+    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temp)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    std::fs::rename(&fresh, path)?;
+    std::fs::rename(&temp, path)?;
     path.parent().map_or(Ok(()), sync_folder)
 }
 
-/// Has the names in a folder survive a power cut.
+/// Syncs a directory, so that its entries survive a power failure.
 ///
 /// # Errors
-/// Those of the file system.
+/// The directory cannot be opened or synced.
 pub fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -1,4 +1,4 @@
-//! Tests of replacing a file: it is the old one or the new one, wherever the replacement is cut short.
+//! Tests that an interrupted replacement leaves either the old or the new file.
 
 use super::*;
 use crate::piece::look;
@@ -27,7 +27,7 @@ impl Fixture {
         Piece { holds: Holds::File(hash), access: access(mode) }
     }
 
-    /// Everything in the folder but the store.
+    /// Lists the directory's entries, except for the store.
     fn names(&self) -> Vec<String> {
         let all = std::fs::read_dir(self.dir.path()).unwrap().flatten();
         let mut names: Vec<String> = all.map(|entry| entry.file_name().into_string().unwrap()).collect();
@@ -52,30 +52,30 @@ fn nothing() -> Piece {
 
 #[test]
 fn files_links_and_nothing_take_each_other_s_place() {
-    let ground = Fixture::new();
-    let path = ground.path("deep/er/x");
-    let pieces =
-        [ground.file(b"four", 0o755), link("elsewhere"), ground.file(b"five", 0o4750), nothing(), link("y")];
-    for piece in &pieces {
-        place(&path, piece, &ground.store).unwrap();
+    let fixture = Fixture::new();
+    let path = fixture.path("deep/er/x");
+    let states =
+        [fixture.file(b"four", 0o755), link("elsewhere"), fixture.file(b"five", 0o4750), nothing(), link("y")];
+    for state in &states {
+        place(&path, state, &fixture.store).unwrap();
         let mut found = look(&path).unwrap();
         found.access.attributes.clear();
-        assert_eq!(found, *piece);
+        assert_eq!(found, *state);
     }
-    place(&path, &nothing(), &ground.store).unwrap();
-    place(&path, &nothing(), &ground.store).unwrap();
+    place(&path, &nothing(), &fixture.store).unwrap();
+    place(&path, &nothing(), &fixture.store).unwrap();
 }
 
 #[test]
 fn wherever_it_stops_the_old_or_the_new_one_is_there_and_nothing_else() {
-    let ground = Fixture::new();
-    let path = ground.path("x");
-    let (old, new) = (ground.file(b"old", 0o644), ground.file(b"new", 0o755));
+    let fixture = Fixture::new();
+    let path = fixture.path("x");
+    let (old, new) = (fixture.file(b"old", 0o644), fixture.file(b"new", 0o755));
     let holds = || look(&path).unwrap().holds;
     for stop in [Step::Write, Step::Access, Step::Sync, Step::Rename, Step::SyncFolder] {
-        place(&path, &old, &ground.store).unwrap();
+        place(&path, &old, &fixture.store).unwrap();
         let mut seen = Vec::new();
-        let done = place_with(&path, &new, &ground.store, &mut |step| {
+        let done = place_with(&path, &new, &fixture.store, &mut |step| {
             seen.push(step);
             if step == stop { Err(io::Error::other("stopped")) } else { Ok(()) }
         });
@@ -83,59 +83,59 @@ fn wherever_it_stops_the_old_or_the_new_one_is_there_and_nothing_else() {
         assert_eq!(seen.last(), Some(&stop));
         let expected = if stop == Step::SyncFolder { &new } else { &old };
         assert_eq!(holds(), expected.holds, "stopped before {stop:?}");
-        assert_eq!(ground.names(), ["x"], "stopped before {stop:?}");
+        assert_eq!(fixture.names(), ["x"], "stopped before {stop:?}");
     }
 }
 
-/// What a life that was killed leaves behind is what the same steps leave without their end.
+/// A killed process leaves its temporary file behind, because the cleanup does not run.
 #[test]
 fn what_a_killed_life_left_beside_is_swept_and_is_no_hindrance() {
-    let ground = Fixture::new();
-    let path = ground.path("x");
+    let fixture = Fixture::new();
+    let path = fixture.path("x");
     std::fs::write(beside(&path), b"half").unwrap();
-    place(&path, &ground.file(b"four", 0o644), &ground.store).unwrap();
-    assert_eq!(ground.names(), ["x"]);
+    place(&path, &fixture.file(b"four", 0o644), &fixture.store).unwrap();
+    assert_eq!(fixture.names(), ["x"]);
     std::fs::write(beside(&path), b"half").unwrap();
     sweep([path.as_path()]);
-    assert_eq!(ground.names(), ["x"]);
+    assert_eq!(fixture.names(), ["x"]);
 }
 
 #[test]
 fn what_is_missing_or_damaged_in_the_store_leaves_what_is_there() {
-    let ground = Fixture::new();
-    let path = ground.path("x");
-    place(&path, &ground.file(b"old", 0o644), &ground.store).unwrap();
+    let fixture = Fixture::new();
+    let path = fixture.path("x");
+    place(&path, &fixture.file(b"old", 0o644), &fixture.store).unwrap();
     let absent = Piece { holds: Holds::File(ContentHash([7; 32])), access: access(0o644) };
-    assert!(matches!(place(&path, &absent, &ground.store), Err(PlaceError::Content { .. })));
+    assert!(matches!(place(&path, &absent, &fixture.store), Err(PlaceError::Content { .. })));
     assert_eq!(std::fs::read(&path).unwrap(), b"old");
-    assert_eq!(ground.names(), ["x"]);
+    assert_eq!(fixture.names(), ["x"]);
 }
 
 #[test]
 fn a_folder_in_the_way_is_named_with_what_helps() {
-    let ground = Fixture::new();
-    let path = ground.path("x");
+    let fixture = Fixture::new();
+    let path = fixture.path("x");
     std::fs::create_dir(&path).unwrap();
-    let error = place(&path, &ground.file(b"four", 0o644), &ground.store).unwrap_err().to_string();
-    assert!(error.contains("a folder is in its place; move it away: mv "), "{error}");
+    let error = place(&path, &fixture.file(b"four", 0o644), &fixture.store).unwrap_err().to_string();
+    assert!(error.contains("because the path is a directory; move it away with `mv "), "{error}");
 }
 
 #[test]
 fn attributes_are_kept_where_nobody_has_noted_any_and_put_where_somebody_has() {
-    let ground = Fixture::new();
-    let path = ground.path("x");
+    let fixture = Fixture::new();
+    let path = fixture.path("x");
     std::fs::write(&path, b"old").unwrap();
     if setxattr(&path, "user.label", b"kept", XattrFlags::empty()).is_err() {
-        return; // this file system keeps none
+        return; // The file system does not support extended attributes.
     }
-    let mut piece = ground.file(b"new", 0o644);
-    place(&path, &piece, &ground.store).unwrap();
+    let mut state = fixture.file(b"new", 0o644);
+    place(&path, &state, &fixture.store).unwrap();
     assert_eq!(
         look(&path).unwrap().access.attributes.get("user.label").map(Vec::as_slice),
         Some(&b"kept"[..])
     );
-    piece.access.attributes.insert("user.label".to_owned(), b"noted".to_vec());
-    place(&path, &piece, &ground.store).unwrap();
+    state.access.attributes.insert("user.label".to_owned(), b"noted".to_vec());
+    place(&path, &state, &fixture.store).unwrap();
     assert_eq!(
         look(&path).unwrap().access.attributes.get("user.label").map(Vec::as_slice),
         Some(&b"noted"[..])

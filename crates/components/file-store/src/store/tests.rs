@@ -1,4 +1,4 @@
-//! What goes in comes out, or nothing does.
+//! Tests that the store returns exactly the stored data, or an error.
 
 use super::*;
 
@@ -39,11 +39,11 @@ fn what_is_not_what_it_should_be_stays_outside() {
     let (_dir, store) = store();
     let wanted = hash(b"four");
     assert!(matches!(store.put(&wanted, &mut &b"five"[..]), Err(StoreError::Another { .. })));
-    /// Ends in the middle.
+    /// A reader that always fails, to simulate an interrupted transfer.
     struct Cut;
     impl Read for Cut {
         fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-            Err(io::Error::other("the other end is gone"))
+            Err(io::Error::other("connection lost"))
         }
     }
     assert!(store.put(&wanted, &mut (&b"fo"[..]).chain(Cut)).is_err());
@@ -56,7 +56,7 @@ fn what_the_disk_has_forgotten_is_found_out_and_removed() {
     let hash = put(&store, b"four");
     std::fs::write(store.path(&hash), b"fouR").unwrap();
     assert!(matches!(got(&store, &hash), Err(StoreError::Damaged(_))));
-    assert!(!store.has(&hash), "so that it can be fetched again");
+    assert!(!store.has(&hash), "the blob is removed so that it can be fetched again");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn what_was_not_finished_is_gone_after_a_start_and_what_nobody_wants_goes() {
     let long_ago = std::time::SystemTime::now() - 2 * PART_MAX;
     File::options().write(true).open(&left).unwrap().set_modified(long_ago).unwrap();
     let store = Store::open(&store.folder).unwrap();
-    assert!(!left.exists() && fresh.exists(), "somebody may be at the other one");
+    assert!(!left.exists() && fresh.exists(), "the recent partial file may still be in use");
     std::fs::remove_file(fresh).unwrap();
     assert_eq!(store.retain_only(&BTreeSet::from([other]), Duration::ZERO).unwrap(), 3);
     assert!(!store.has(&one) && store.has(&other));
