@@ -7,33 +7,33 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// Read at once: larger than what a cache line or a page costs, smaller than what a second-level cache holds.
+/// Read buffer size: large enough to amortize per-read overhead, small enough to fit in the L2 cache.
 const CHUNK: usize = 128 << 10;
 
-/// The errors of hashing a file.
+/// An error in hashing a file.
 #[derive(Debug, thiserror::Error)]
 pub enum HashError {
-    /// It is not there (any more).
-    #[error("it is not there")]
+    /// The file does not exist.
+    #[error("the file does not exist")]
     Missing,
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("{0}")]
     Unreadable(io::Error),
-    /// It is no file: a device, a pipe, a folder.
-    #[error("it is no plain file")]
+    /// The path is not a regular file, but for example a device, pipe or directory.
+    #[error("not a regular file")]
     NoFile,
-    /// Somebody wrote to it meanwhile, so what was read was never all there at once.
-    #[error("it changes while it is read")]
+    /// The file was modified during the read, so the data may not be a consistent snapshot.
+    #[error("the file changed while it was being read")]
     Changing,
 }
 
-/// Hashes a file, and says by what it is recognised. A link is not followed, and nobody waits for a pipe.
+/// Hashes a file and returns the hash with the file's fingerprint. Does not follow a symbolic link or block on a pipe.
 ///
 /// # Errors
-/// [`HashError`].
+/// The file is missing, unreadable, not a regular file, or modified during the read.
 pub fn hash_file(path: &Path) -> Result<(ContentHash, Mark), HashError> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY;
-    // Not to be counted as a use of the file, where that is permitted.
+    // Avoid updating the access time, if permitted.
     let opened = open(path, flags | OFlags::NOATIME, Mode::empty()).or_else(|error| match error {
         rustix::io::Errno::PERM => open(path, flags, Mode::empty()),
         error => Err(error),
@@ -50,7 +50,7 @@ pub fn hash_file(path: &Path) -> Result<(ContentHash, Mark), HashError> {
         return Err(HashError::NoFile);
     }
     let mut hasher = blake3::Hasher::new();
-    // Most files are small, and a large buffer has to be made of zeros. One byte more, to see the end at once.
+    // Most files are small, and zeroing a large buffer takes time. The extra byte leaves room to detect the end.
     let size = usize::try_from(before.st_size).unwrap_or(CHUNK).saturating_add(1);
     let mut chunk = vec![0; size.min(CHUNK)];
     loop {

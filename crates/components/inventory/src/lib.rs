@@ -1,17 +1,16 @@
 //! Inventory of files: their content, and the processes that changed them.
 //!
-//! * [`Looker`] looks at files: a look at one that has not changed costs one `lstat`. What changed is read again.
-//! * [`Watch`] is told by the kernel of changes in folders, and of the files in them by whatever name (a write
-//!   through a hard link reaches the file, not its folder); and of changed mounts.
-//! * [`Processes`] finds out what processes have loaded, and which still have what was there before a file was
-//!   replaced.
-//! * [`trace`] sees which files a process and all that it starts really read.
+//! * [`FileScanner`] scans files. An unchanged file costs one `lstat`; a changed file is hashed again.
+//! * [`Watch`] receives kernel notifications of changes to directories, files and mounts. Files are watched
+//!   individually too, because a write through a hard link elsewhere does not notify their directory.
+//! * [`ProcessScanner`] lists the files that processes have mapped, and detects mappings of replaced files.
+//! * [`trace`] records the files that the descendants of a process actually read.
 //!
-//! The kernel tells of nothing that is written through a shared mapping, and its queue can overflow. So whoever
-//! uses this looks every few seconds whatever was told, and reads everything again now and then.
+//! The kernel does not report writes through a shared mapping, and its event queue can overflow. Callers must
+//! therefore scan every few seconds regardless of notifications, and hash all files again periodically.
 //!
-//! What it deliberately does not do: it decides nothing about what it finds, and never follows a link: a link is
-//! a thing of its own, and what it leads to is another.
+//! This crate does not evaluate what it finds. It never follows symbolic links: a link and its target are separate
+//! entries.
 
 mod hash;
 mod look;
@@ -28,11 +27,11 @@ pub use watch::{Change, Watch, WatchError, WatchEvent};
 
 use std::path::Path;
 
-/// Folders in which programs and libraries are, and not what programs make while they run.
+/// Directories that contain installed programs and libraries, as opposed to files created at run time.
 const INSTALLED: [&str; 7] = ["/usr", "/lib", "/lib64", "/bin", "/sbin", "/opt", "/srv"];
 
-/// Whether a file was installed, by where it is, and not made by what runs.
+/// Returns whether `path` is in a directory for installed software.
 #[must_use]
 pub fn is_installed(path: &Path) -> bool {
-    INSTALLED.iter().any(|folder| path.starts_with(folder))
+    INSTALLED.iter().any(|dir| path.starts_with(dir))
 }

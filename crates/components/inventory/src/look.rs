@@ -1,4 +1,4 @@
-//! Reads the state of files. One that has not changed since the last look is not read again.
+//! Scans the state of files. A file that is unchanged since the last scan is not read again.
 
 use crate::hash::{HashError, hash_file};
 use crate::mark::Mark;
@@ -7,48 +7,48 @@ use rustix::fs::{FileType, lstat, readlink};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-/// A file that changes while it is read is read again so often. Whoever writes to it all the time is told of.
+/// Number of attempts to read a file that changes during the read. After that it is reported as unreadable.
 const ATTEMPTS: u32 = 3;
 
-/// The content of a path.
+/// The state of a path on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Raw {
-    /// Nothing.
+    /// The path does not exist.
     Missing,
-    /// Something that cannot be read; why.
+    /// The path cannot be read, for this reason.
     Unreadable(String),
-    /// A file or a link.
+    /// A regular file or a symbolic link.
     There {
         /// Content of the file.
         content: Content,
-        /// Permissions, as in chmod(1); of a link 0.
+        /// Permissions, as in chmod(1); 0 for a link.
         mode: u32,
-        /// Its owner.
+        /// User ID of the owner.
         uid: u32,
-        /// Its group.
+        /// Group ID.
         gid: u32,
     },
 }
 
-/// A look.
+/// The result of scanning one path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Look {
     /// State of the path.
     pub raw: Raw,
-    /// Whether it is something else than at the look before; true for the first.
+    /// Whether the state differs from the previous scan; `true` for the first scan.
     pub is_new: bool,
-    /// How many bytes were read for it.
+    /// Number of bytes hashed by this scan.
     pub bytes: u64,
 }
 
-/// Reads files, and remembers their state at the last look.
+/// Scans files and caches their state.
 #[derive(Debug, Default)]
 pub struct Looker {
     known: HashMap<PathBuf, (Option<Mark>, Raw)>,
 }
 
 impl Looker {
-    /// Looks at a path, and reads what is there only if it may have changed.
+    /// Scans a path, and reads its content only if its fingerprint has changed or it was unreadable.
     pub fn look(&mut self, path: &Path) -> Look {
         match mark(path) {
             Ok(mark) => match self.known.get(path) {
@@ -61,7 +61,7 @@ impl Looker {
         }
     }
 
-    /// Looks at a path and reads what is there whatever is known of it.
+    /// Scans a path and reads its content, bypassing the cache.
     pub fn look_closely(&mut self, path: &Path) -> Look {
         match mark(path) {
             Ok(mark) => self.read(path, mark),
@@ -69,19 +69,19 @@ impl Looker {
         }
     }
 
-    /// The state of a file at the last look.
+    /// Returns the state of a path at the last scan.
     #[must_use]
     pub fn last_seen(&self, path: &Path) -> Option<&Raw> {
         self.known.get(path).map(|(_, raw)| raw)
     }
 
-    /// How long the file was at the last look, in bytes; of anything else 0.
+    /// Returns the size in bytes that `lstat` reported at the last scan; 0 if unknown.
     #[must_use]
     pub fn size(&self, path: &Path) -> u64 {
         self.known.get(path).and_then(|(mark, _)| mark.as_ref()).map_or(0, Mark::size)
     }
 
-    /// Forgets all paths but these.
+    /// Removes the paths for which `wanted` returns `false` from the cache.
     pub fn retain_paths(&mut self, wanted: impl Fn(&Path) -> bool) {
         self.known.retain(|path, _| wanted(path));
     }
@@ -117,9 +117,9 @@ fn mark(path: &Path) -> Result<Mark, Raw> {
     }
 }
 
-/// What is there, with the mark that belongs to it; nothing, if it changed meanwhile.
+/// Reads the state of a path and the matching fingerprint. Returns `Err` if the path changed during the read.
 fn read(path: &Path, mark: Mark) -> (Mark, Result<Raw, ()>) {
-    let there = |mark: Mark, content, mode| {
+    let present = |mark: Mark, content, mode| {
         let (uid, gid) = mark.owner();
         Raw::There { content, mode, uid, gid }
     };
@@ -128,13 +128,13 @@ fn read(path: &Path, mark: Mark) -> (Mark, Result<Raw, ()>) {
         return match readlink(path, Vec::new()) {
             Ok(target) => {
                 let target = target.to_string_lossy().into_owned();
-                (mark, Ok(there(mark, Content::Link(target), 0)))
+                (mark, Ok(present(mark, Content::Link(target), 0)))
             }
             Err(_) => (mark, Err(())),
         };
     }
     match hash_file(path) {
-        Ok((hash, mark)) => (mark, Ok(there(mark, Content::Blake3(hash), mark.permissions()))),
+        Ok((hash, mark)) => (mark, Ok(present(mark, Content::Blake3(hash), mark.permissions()))),
         Err(HashError::Missing) => (mark, Ok(Raw::Missing)),
         Err(HashError::Changing) => (mark, Err(())),
         Err(error) => (mark, Ok(Raw::Unreadable(error.to_string()))),

@@ -1,9 +1,9 @@
-//! The marks by which an unchanged file is recognised without reading it.
+//! File fingerprints, which identify an unchanged file without reading it.
 
 use rustix::fs::Stat;
 
-/// What `lstat` says of a file. As long as all of it is the same, nobody has written to it, but for who writes
-/// through a mapping, or sets times back on purpose: `ctime` can only be set by setting the clock.
+/// The `lstat` metadata of a file. If it is unchanged, the file has not been written, unless through a memory mapping
+/// or with deliberately reset timestamps. Resetting `ctime` requires changing the system clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
     device: u64,
@@ -16,7 +16,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Out of what the kernel says.
+    /// Builds a fingerprint from the result of `stat`.
     pub(crate) fn from_stat(stat: &Stat) -> Self {
         Self {
             device: stat.st_dev,
@@ -29,13 +29,13 @@ impl Mark {
         }
     }
 
-    /// Its length, in bytes.
+    /// Returns the file size in bytes.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// Its file system and its number there.
+    /// Returns the device and inode numbers.
     #[must_use]
     pub fn inode(&self) -> (u64, u64) {
         (self.device, self.inode)

@@ -1,11 +1,11 @@
-//! Which files a process and all that it starts really read: ptrace(2).
+//! Records the files that the descendants of a process actually read, using ptrace(2).
 //!
-//! Everything that the process starts is stopped after each of its system calls, and its open files are looked at;
-//! so nothing is missed that was opened, however shortly, and nothing has to be known of the calls themselves.
-//! That costs some 30 microseconds a call, which is fine for one run of an agent and for nothing else.
+//! Each descendant is stopped after every system call, and its open files are inspected. This catches every file,
+//! however briefly it is open, and needs no knowledge of individual system calls. It costs about 30 microseconds per
+//! call, which is acceptable only for a single run of an agent.
 //!
-//! What is followed is let go when whoever follows ends. A process that is stopped by a signal meanwhile goes on
-//! running: there is no way to leave it stopped with what is used here.
+//! Tracees are detached when the tracer exits. A tracee that receives a stop signal keeps running, because the ptrace
+//! requests used here cannot leave it stopped.
 
 use nix::sys::ptrace::{self, Options};
 use nix::sys::signal::Signal;
@@ -16,19 +16,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Where that ends is no kernel's choice: `PTRACE_SYSCALL_INFO_EXIT` of `linux/ptrace.h`.
+/// `PTRACE_SYSCALL_INFO_EXIT` from `linux/ptrace.h`, which is part of the stable kernel ABI.
 const CALL_HAS_ENDED: u8 = 2;
 
-/// Caches, which programs make anew, and texts for people: nothing fails if they are others.
+/// Locale, time zone and documentation files. Like regenerated caches, they can differ without causing a failure.
 const IGNORED: [&str; 5] =
     ["/usr/share/locale", "/usr/lib/locale", "/usr/share/zoneinfo", "/usr/share/doc", "/usr/share/man"];
 
-/// The files that were read so far.
+/// The set of files read so far, shared with the tracer thread.
 #[derive(Debug, Clone, Default)]
 pub struct Read(Arc<Mutex<BTreeSet<PathBuf>>>);
 
 impl Read {
-    /// The files.
+    /// Returns a snapshot of the set.
     #[must_use]
     pub fn files(&self) -> BTreeSet<PathBuf> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -36,7 +36,7 @@ impl Read {
 
     fn add(&self, path: PathBuf) {
         let is_cache = path.extension().is_some_and(|end| end == "pyc" || end == "cache");
-        let is_ignored = IGNORED.iter().any(|folder| path.starts_with(folder));
+        let is_ignored = IGNORED.iter().any(|dir| path.starts_with(dir));
         if is_cache || is_ignored || !super::is_installed(&path) || !path.is_file() {
             return;
         }
@@ -44,11 +44,12 @@ impl Read {
     }
 }
 
-/// Follows what a process starts from now on, until it has ended. What it reads itself is not of interest.
+/// Traces the processes that `process` starts from now on, until all have exited. Files that `process` itself opens are
+/// not recorded. `on_attached` is called once tracing has begun.
 ///
 /// # Errors
-/// There is no such process, or no right to follow it.
-pub fn follow(process: u32, read: &Read, following: impl FnOnce()) -> io::Result<()> {
+/// The process does not exist, or tracing it is not permitted.
+pub fn follow(process: u32, read: &Read, on_attached: impl FnOnce()) -> io::Result<()> {
     let process = i32::try_from(process).map_err(io::Error::other)?;
     let options = Options::PTRACE_O_TRACESYSGOOD
         | Options::PTRACE_O_TRACEFORK
@@ -60,11 +61,11 @@ pub fn follow(process: u32, read: &Read, following: impl FnOnce()) -> io::Result
             ptrace::seize(Pid::from_raw(thread), options)?;
         }
     }
-    following();
-    let mut followed = Followed { process, own: HashMap::new(), seen: HashSet::new(), read };
+    on_attached();
+    let mut tracer = Followed { process, own: HashMap::new(), seen: HashSet::new(), read };
     loop {
         match waitpid(None, Some(WaitPidFlag::__WALL)) {
-            Ok(status) => followed.go_on(status),
+            Ok(status) => tracer.go_on(status),
             Err(nix::errno::Errno::EINTR) => {}
             Err(nix::errno::Errno::ECHILD) => return Ok(()),
             Err(error) => return Err(error.into()),
@@ -74,9 +75,9 @@ pub fn follow(process: u32, read: &Read, following: impl FnOnce()) -> io::Result
 
 struct Followed<'r> {
     process: i32,
-    /// Of each thread: whether it is one of the process that was named.
+    /// For each thread, whether it belongs to the root process.
     own: HashMap<Pid, bool>,
-    /// Open files that were looked at: the process, the number, and what was behind it.
+    /// The open files already inspected, by thread and path.
     seen: HashSet<(Pid, PathBuf)>,
     read: &'r Read,
 }
@@ -105,22 +106,22 @@ impl Followed<'_> {
         }
     }
 
-    /// Lets a thread go on: until its next system call, unless it is one of the process itself.
+    /// Resumes a thread: until its next system call, or freely if it belongs to the root process.
     fn start(&mut self, thread: Pid, signal: Option<Signal>) {
         let process = self.process;
         let is_own = *self.own.entry(thread).or_insert_with(|| is_of(thread, process));
-        // One that was killed meanwhile cannot go on, and says so when it is waited for.
+        // Resuming fails if the thread was killed meanwhile; `waitpid` then reports its exit.
         let _ = if is_own { ptrace::cont(thread, signal) } else { ptrace::syscall(thread, signal) };
     }
 
-    /// A program was started: it, and what loads it.
+    /// Records the program and its dynamic loader after an `exec`.
     fn started(&mut self, thread: Pid) {
         if let Ok(pid) = u32::try_from(thread.as_raw()) {
             super::processes::code(pid).into_iter().for_each(|path| self.read.add(path));
         }
     }
 
-    /// What it has open.
+    /// Records the files that a thread has open for reading only.
     fn look(&mut self, thread: Pid) {
         let open = std::fs::read_dir(format!("/proc/{thread}/fd")).into_iter().flatten().flatten();
         for entry in open {
@@ -139,9 +140,9 @@ fn is_of(thread: Pid, process: i32) -> bool {
     Path::new(&format!("/proc/{process}/task/{thread}")).exists()
 }
 
-/// What is opened for writing is what a program makes, and not what it needs.
-fn is_only_read(thread: Pid, number: &str) -> bool {
-    let text = std::fs::read_to_string(format!("/proc/{thread}/fdinfo/{number}")).unwrap_or_default();
+/// Returns whether a descriptor is read-only. A file opened for writing is an output, not a dependency.
+fn is_only_read(thread: Pid, fd: &str) -> bool {
+    let text = std::fs::read_to_string(format!("/proc/{thread}/fdinfo/{fd}")).unwrap_or_default();
     let flags = text.lines().find_map(|line| line.strip_prefix("flags:"));
     flags.and_then(|flags| u32::from_str_radix(flags.trim(), 8).ok()).is_some_and(|flags| flags & 0o3 == 0)
 }
@@ -152,7 +153,7 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::process::{Command, Stdio};
 
-    /// The test is its own tracer and its own shell: the shell waits until it is followed.
+    /// The shell waits on its standard input until the tracer has attached.
     #[test]
     fn what_a_script_reads_and_runs_is_seen_though_it_makes_the_name_up() {
         let mut shell = Command::new("/bin/sh")
@@ -171,13 +172,13 @@ mod tests {
         let files: BTreeSet<String> = read.files().iter().map(|path| path.display().to_string()).collect();
         let has = |end: &str| files.iter().any(|path| path.ends_with(end));
         assert!(has("/cat") && has("/libc.so.6") && has("/GPL-3"), "{files:?}");
-        assert!(!has("hostname"), "what is no part of what is installed is not of interest: {files:?}");
-        // Reaped by whoever followed it.
+        assert!(!has("hostname"), "files outside the installation directories are ignored: {files:?}");
+        // The tracer has already reaped the shell.
         let _ = shell.wait();
     }
 
     #[test]
     fn a_process_that_is_not_there_is_an_error() {
-        assert!(follow(u32::MAX >> 1, &Read::default(), || panic!("nothing is followed")).is_err());
+        assert!(follow(u32::MAX >> 1, &Read::default(), || panic!("must not attach")).is_err());
     }
 }

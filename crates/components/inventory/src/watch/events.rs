@@ -1,5 +1,4 @@
-//! Parses the kernel's fanotify events: `struct fanotify_event_metadata` and the records behind it
-//! (fanotify(7)).
+//! Parses fanotify events: `struct fanotify_event_metadata` and the information records after it (fanotify(7)).
 
 use super::Change;
 use std::ffi::OsString;
@@ -7,10 +6,10 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStringExt as _;
 
-/// The length of the part that every event has.
+/// Size of `struct fanotify_event_metadata`.
 const HEAD: usize = 24;
 
-/// The version of it that this reads.
+/// The supported `FANOTIFY_METADATA_VERSION`.
 const VERSION: u8 = 3;
 
 const OVERFLOW: u64 = 0x4000;
@@ -18,26 +17,26 @@ const MODIFY: u64 = 0x2;
 const CREATE: u64 = 0x100;
 const MOVED_FROM: u64 = 0x40;
 const DELETE: u64 = 0x200;
-/// What is made is mostly written then, and what is removed is mostly made anew: tar replaces files that way.
+/// Events that usually precede others: a new file is then written, and a removed one is recreated, as tar does.
 const GOES_ON: u64 = MODIFY | CREATE | MOVED_FROM | DELETE;
 
-/// A record with the folder's handle and a name.
+/// The record type that holds a directory handle and a name.
 const FOLDER_AND_NAME: u8 = 2;
 
-/// How much is read at once.
+/// Size of the read buffer, in bytes.
 const BUFFER: usize = 64 << 10;
 
-/// So many buffers are read in a row; who writes faster than that is looked after all the same, after a look.
+/// Maximum number of consecutive reads, so that a fast writer cannot delay the next scan. The rest is read afterwards.
 const READS_MAX: usize = 64;
 
-/// An event.
+/// A parsed fanotify event.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Change(Change),
     Overflow,
 }
 
-/// Everything that waits there.
+/// Reads the pending events, up to [`READS_MAX`] buffers.
 pub(super) fn read_all(fd: &OwnedFd) -> io::Result<Vec<Event>> {
     let mut events = Vec::new();
     let mut buffer = vec![0; BUFFER];
@@ -57,7 +56,7 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..at.checked_add(N)?)?.try_into().ok()
 }
 
-/// Reads what was read. What is no event ends it: everything is looked at then, as after an overflow.
+/// Parses a buffer of events. Malformed data ends parsing and is reported as an overflow, which triggers a full scan.
 pub(super) fn parse(mut bytes: &[u8], events: &mut Vec<Event>) {
     while !bytes.is_empty() {
         let Some((event, length)) = one(bytes) else {
@@ -81,11 +80,11 @@ fn one(bytes: &[u8]) -> Option<(Event, usize)> {
     if mask & OVERFLOW != 0 {
         return Some((Event::Overflow, length));
     }
-    let goes_on = mask & !GOES_ON == 0;
-    Some((Event::Change(Change { name: name(&bytes[head..length]), process, goes_on }), length))
+    let is_in_progress = mask & !GOES_ON == 0;
+    Some((Event::Change(Change { name: name(&bytes[head..length]), process, goes_on: is_in_progress }), length))
 }
 
-/// The name in the records behind an event.
+/// Extracts the file name from an event's information records.
 fn name(mut records: &[u8]) -> Option<OsString> {
     loop {
         let kind = *records.first()?;
@@ -94,7 +93,7 @@ fn name(mut records: &[u8]) -> Option<OsString> {
             return None;
         }
         if kind == FOLDER_AND_NAME {
-            // The number of the file system, then a handle: its length, its kind, itself; then the name.
+            // Layout: file system ID, file handle (length, type, data), name.
             let handle = u32::from_ne_bytes(number(records, 12)?) as usize;
             let rest = records.get(20_usize.checked_add(handle)?..length)?;
             let end = rest.iter().position(|byte| *byte == 0).unwrap_or(rest.len());
@@ -142,8 +141,8 @@ mod tests {
         let mut bytes = event(0x8, &record(b"libx.so.4"));
         bytes.extend(event(MODIFY, &[]));
         bytes.extend(event(OVERFLOW, &[]));
-        let change = |name: Option<&str>, goes_on| {
-            Event::Change(Change { name: name.map(OsString::from), process: 77, goes_on })
+        let change = |name: Option<&str>, is_in_progress| {
+            Event::Change(Change { name: name.map(OsString::from), process: 77, goes_on: is_in_progress })
         };
         assert_eq!(read(&bytes), [change(Some("libx.so.4"), false), change(None, true), Event::Overflow]);
     }

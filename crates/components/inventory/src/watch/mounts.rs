@@ -1,9 +1,9 @@
-//! Watches the list of mounts: a file can be hidden by mounting another one over it, and nothing of it changes.
+//! Watches the mount table, because a mount can hide a file without modifying it.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 
-/// Poll this for priority data: the kernel's way to say that mounts changed (proc_pid_mountinfo(5)).
+/// The mount table. The kernel signals changes with `POLLPRI` on the file (proc_pid_mountinfo(5)).
 #[derive(Debug)]
 pub(super) struct Mounts {
     file: File,
@@ -21,7 +21,7 @@ impl Mounts {
         &self.file
     }
 
-    /// Whether they are others than at the last question. To be read for the next poll in any case.
+    /// Returns whether the table changed since the last call. Must be called after every notification, to rearm it.
     pub(super) fn has_changed(&mut self) -> bool {
         let now = self.read();
         std::mem::replace(&mut self.known, now) != now

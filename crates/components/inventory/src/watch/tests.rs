@@ -1,4 +1,4 @@
-//! What the kernel tells of, on this machine's file system.
+//! Tests of fanotify notifications on this machine's file system.
 
 // needs-packages: btrfs-progs
 
@@ -6,7 +6,7 @@ use super::*;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-/// Named where it is missing: in a container without the right to it.
+/// Creates a watch, or reports the test as skipped, for example in a container without the required privileges.
 fn watch() -> Option<Watch> {
     match Watch::new() {
         Ok(watch) => Some(watch),
@@ -17,21 +17,21 @@ fn watch() -> Option<Watch> {
     }
 }
 
-/// Never readable.
+/// Returns a descriptor that never becomes readable.
 fn nobody() -> OwnedFd {
     let (reader, writer) = rustix::pipe::pipe().unwrap();
     std::mem::forget(writer);
     reader
 }
 
-/// The names of what is told within a while of that; `?`: no name.
+/// Runs `act` and returns the file names in the resulting events; `?` stands for an event without a name.
 fn told_of(watch: &mut Watch, act: impl FnOnce()) -> BTreeSet<String> {
     let other = nobody();
     act();
     let mut names = BTreeSet::new();
     for _ in 0..100 {
-        for told in watch.wait(Duration::from_millis(100), &other).unwrap() {
-            match told {
+        for event in watch.wait(Duration::from_millis(100), &other).unwrap() {
+            match event {
                 WatchEvent::Change(change) => {
                     let name = change.name.map(|name| name.to_string_lossy().into_owned());
                     names.insert(name.unwrap_or_else(|| "?".to_owned()));
@@ -50,10 +50,10 @@ fn told_of(watch: &mut Watch, act: impl FnOnce()) -> BTreeSet<String> {
 #[test]
 fn whatever_happens_in_a_folder_is_told_by_name() {
     let Some(mut watch) = watch() else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name);
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
     fs::write(at("there"), "1").unwrap();
-    watch.add([folder.path()], []);
+    watch.add([dir.path()], []);
     assert!(told_of(&mut watch, || fs::write(at("new"), "1").unwrap()).contains("new"));
     assert!(told_of(&mut watch, || fs::write(at("there"), "2").unwrap()).contains("there"));
     assert!(told_of(&mut watch, || fs::rename(at("new"), at("there")).unwrap()).contains("there"));
@@ -67,19 +67,19 @@ fn whatever_happens_in_a_folder_is_told_by_name() {
 #[test]
 fn a_file_system_of_which_the_kernel_does_not_tell_is_known() {
     let Some(mut watch) = watch() else { return };
-    let folder = tempfile::tempdir().unwrap();
-    watch.add([folder.path(), Path::new("/nowhere")], [folder.path().join("none").as_path()]);
-    assert!(!watch.is_partial(), "what is not there is not missed");
+    let dir = tempfile::tempdir().unwrap();
+    watch.add([dir.path(), Path::new("/nowhere")], [dir.path().join("none").as_path()]);
+    assert!(!watch.is_partial(), "missing paths do not make the watch partial");
     let Some(disk) = Subvolume::new() else { return };
     watch.add([disk.0.path().join("mounted/inner").as_path()], []);
     assert!(watch.is_partial());
 }
 
-/// A btrfs at `mounted`, with the subvolume `inner`.
+/// A btrfs file system at `mounted`, with the subvolume `inner`.
 struct Subvolume(tempfile::TempDir);
 
 impl Subvolume {
-    /// Named where it is missing: without root, or the programs or the kernel for it.
+    /// Creates the file system, or reports the test as skipped without root, btrfs-progs or kernel support.
     fn new() -> Option<Self> {
         let disk = Self(tempfile::tempdir().unwrap());
         let script = "truncate -s 200M image && mkfs.btrfs -q image && mkdir mounted && \
@@ -107,31 +107,31 @@ impl Drop for Subvolume {
 #[test]
 fn a_write_through_a_hard_link_elsewhere_is_told_too() {
     let Some(mut watch) = watch() else { return };
-    let (folder, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (file, link) = (folder.path().join("file"), elsewhere.path().join("link"));
+    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (file, link) = (dir.path().join("file"), elsewhere.path().join("link"));
     fs::write(&file, "1").unwrap();
     fs::hard_link(&file, &link).unwrap();
-    watch.add([folder.path()], [file.as_path()]);
+    watch.add([dir.path()], [file.as_path()]);
     assert!(
         told_of(&mut watch, || fs::write(&link, "2").unwrap()).contains("link"),
-        "by the name that was used"
+        "the event has the name of the link"
     );
 }
 
 #[test]
 fn who_did_it_is_told_and_what_happens_elsewhere_is_not() {
     let Some(mut watch) = watch() else { return };
-    let (folder, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    watch.add([folder.path()], []);
+    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    watch.add([dir.path()], []);
     for number in 0..1_000 {
         fs::write(elsewhere.path().join(number.to_string()), "x").unwrap();
     }
     let other = nobody();
     assert_eq!(watch.wait(Duration::from_millis(50), &other).unwrap(), []);
-    fs::write(folder.path().join("a"), "x").unwrap();
-    let told = watch.wait(Duration::from_secs(10), &other).unwrap();
+    fs::write(dir.path().join("a"), "x").unwrap();
+    let events = watch.wait(Duration::from_secs(10), &other).unwrap();
     let own = i32::try_from(std::process::id()).unwrap();
-    assert!(matches!(&told[0], WatchEvent::Change(change) if change.process == own), "{told:?}");
+    assert!(matches!(&events[0], WatchEvent::Change(change) if change.process == own), "{events:?}");
 }
 
 #[test]
@@ -143,10 +143,10 @@ fn more_than_the_kernel_remembers_is_told_as_that() {
         eprintln!("SKIPPED: this machine remembers {limit} events");
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    watch.add([folder.path()], []);
+    let dir = tempfile::tempdir().unwrap();
+    watch.add([dir.path()], []);
     for number in 0..=limit {
-        fs::write(folder.path().join(number.to_string()), "").unwrap();
+        fs::write(dir.path().join(number.to_string()), "").unwrap();
     }
     assert!(told_of(&mut watch, || {}).contains("overflow"));
 }
