@@ -1,4 +1,4 @@
-//! The guard's answer to an installer: allowed or refused, and the text that it prints.
+//! Decides whether an installation may proceed, and formats the decision for the user.
 
 use crate::Change;
 use crate::folder::{Folder, Policy, PolicyError};
@@ -9,69 +9,69 @@ use model::stored::{GuardDeed, GuardNote, PackageVersion, Permit};
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// The guard's decision about an installer's run.
+/// The guard's decision on one installer run.
 #[derive(Debug)]
 pub struct Answer {
-    /// What is not to be installed.
+    /// The packages that must not be installed.
     pub refused: Vec<Refusal>,
-    /// What is let through because somebody said so, with who did.
+    /// The packages that would be refused but have a permit, each with that permit.
     pub permitted: Vec<(PackageVersion, Permit)>,
-    /// What could not be found out, in sentences.
+    /// Errors that prevented a check. They do not block the installation.
     pub problems: Vec<String>,
     policy: Option<Policy>,
 }
 
-/// Decides.
+/// Checks `changes` against the node's policy and permits. Allows everything if there is no usable policy.
 #[must_use]
-pub fn decide(folder: &Folder, changes: &[Change], root: &Path, now: Timestamp) -> Answer {
-    let mut answer =
+pub fn decide(dir: &Folder, changes: &[Change], root: &Path, now: Timestamp) -> Answer {
+    let mut decision =
         Answer { refused: Vec::new(), permitted: Vec::new(), problems: Vec::new(), policy: None };
     if changes.is_empty() {
-        return answer;
+        return decision;
     }
-    let policy = match folder.policy() {
+    let policy = match dir.policy() {
         Ok(policy) => policy,
-        Err(PolicyError::None) => return answer,
+        Err(PolicyError::None) => return decision,
         Err(error) => {
-            answer.problems.push(error.to_string());
-            return answer;
+            decision.problems.push(error.to_string());
+            return decision;
         }
     };
     let (offers, problems) = offers::from_changes(&policy.baseline, changes, root);
-    let permits = folder.permits();
+    let permits = dir.permits();
     let refused = guard::refusals(&policy.baseline, &offers, &[], now);
     for refusal in refused {
         match permits.iter().find(|permit| guard::permits_it(permit, &refusal.package, now)) {
-            Some(permit) => answer.permitted.push((refusal.package, permit.clone())),
-            None => answer.refused.push(refusal),
+            Some(permit) => decision.permitted.push((refusal.package, permit.clone())),
+            None => decision.refused.push(refusal),
         }
     }
-    (answer.problems, answer.policy) = (problems, Some(policy));
-    answer
+    (decision.problems, decision.policy) = (problems, Some(policy));
+    decision
 }
 
 impl Answer {
-    /// Leaves word of it for the daemon.
-    pub fn note(&mut self, folder: &Folder, installer: &str, now: Timestamp) {
-        let mut deeds = Vec::new();
+    /// Records refusals and used permits in notes, which the daemon reports as events.
+    pub fn note(&mut self, dir: &Folder, installer: &str, now: Timestamp) {
+        let mut actions = Vec::new();
         let generation = self.generation();
         if !self.refused.is_empty() {
-            deeds.push(GuardDeed::Refused {
-                packages: self.refused.iter().map(|it| it.package.clone()).collect(),
-                reasons: self.refused.iter().map(|it| it.sentence(generation)).collect(),
+            actions.push(GuardDeed::Refused {
+                packages: self.refused.iter().map(|refusal| refusal.package.clone()).collect(),
+                reasons: self.refused.iter().map(|refusal| refusal.sentence(generation)).collect(),
             });
         }
         if !self.permitted.is_empty() {
             let by = |(_, permit): &(PackageVersion, Permit)| format!("{}: {}", permit.by, permit.reason);
-            deeds.push(GuardDeed::Permitted {
+            actions.push(GuardDeed::Permitted {
                 packages: self.permitted.iter().map(|(package, _)| package.clone()).collect(),
                 by: self.permitted.iter().map(by).collect(),
             });
         }
-        for what in deeds {
+        for what in actions {
             let note = GuardNote { at: now, installer: installer.to_owned(), what };
-            if let Err(error) = folder.note(&note) {
-                self.problems.push(format!("{}: {error}", folder.path().display()));
+            if let Err(error) = dir.note(&note) {
+                self.problems.push(format!("{}: {error}", dir.path().display()));
             }
         }
     }
@@ -80,23 +80,24 @@ impl Answer {
         self.policy.as_ref().map_or(0, |policy| policy.baseline.generation.0)
     }
 
-    /// It in words, for the terminal or the log of whoever installs; empty, if there is nothing to say.
+    /// Formats the decision for the installer's terminal or log. Empty if there is nothing to report.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
         for problem in &self.problems {
-            let _ = writeln!(text, "steadfast: not looked at: {problem}");
+            let _ = writeln!(text, "steadfast: not checked: {problem}");
         }
         for (package, permit) in &self.permitted {
             let PackageVersion { name, version, .. } = package;
             let Permit { by, reason, .. } = permit;
-            let _ = writeln!(text, "steadfast: {name} {version} is let through: {by} said so ({reason})");
+            let _ = writeln!(text, "steadfast: {name} {version} is allowed by a permit from {by} ({reason})");
         }
         let Some(policy) = self.policy.as_ref().filter(|_| !self.refused.is_empty()) else { return text };
         for refusal in &self.refused {
             self.one(&mut text, refusal, policy);
         }
-        let _ = writeln!(text, "Nothing was changed. Why there is a guard: steadfast explain 21030");
+        // The CLI replaces the first sentence verbatim when it prints this text as a warning.
+        let _ = writeln!(text, "Nothing was changed. For details, run: steadfast explain 21030");
         text
     }
 
@@ -110,21 +111,21 @@ impl Answer {
         let source = if refusal.source.is_empty() { String::new() } else { format!(" ({})", refusal.source) };
         line("package", &format!("{name}{source}"));
         if let Some(file) = &refusal.file {
-            let stands = match refusal.subjects.as_slice() {
+            let dependents = match refusal.subjects.as_slice() {
                 [] => String::new(),
-                [first] => format!(" ({first} stands on it)"),
-                [first, rest @ ..] => format!(" ({first} and {} more stand on it)", rest.len()),
+                [first] => format!(" ({first} depends on it)"),
+                [first, rest @ ..] => format!(" ({first} and {} more depend on it)", rest.len()),
             };
-            line("file", &format!("{file}{stands}"));
+            line("file", &format!("{file}{dependents}"));
         }
-        line("installed", refusal.installed.as_deref().unwrap_or("nothing"));
+        line("installed", refusal.installed.as_deref().unwrap_or("none"));
         line("offered", version);
         let validated = match &refusal.why {
             RefusalReason::Older { validated } | RefusalReason::Withdrawn { validated } => {
                 format!(" has {name} {validated}")
             }
             RefusalReason::OlderFile { validated, .. } => format!(" has {validated}"),
-            RefusalReason::BelowFloor { floor, .. } => format!(" wants {name} {floor} or later"),
+            RefusalReason::BelowFloor { floor, .. } => format!(" requires {name} {floor} or later"),
         };
         line("validated", &format!("baseline {} of cluster {cluster}{validated}", baseline.generation.0));
         line("override", &format!("root on {node}: steadfast guard allow {name}={version} --reason WHY"));

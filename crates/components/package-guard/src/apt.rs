@@ -1,34 +1,34 @@
 //! Parses the input of apt's hook `DPkg::Pre-Install-Pkgs` (apt.conf(5)), which runs before dpkg.
 //!
-//! In version 3 of it: `VERSION 3`, apt's whole configuration as `KEY=VALUE`, an empty line, and a line for each
-//! package that will be touched:
+//! In protocol version 3 the input is `VERSION 3`, apt's configuration as `KEY=VALUE` lines, an empty line, and one
+//! line for each affected package:
 //!
 //! ```text
 //! NAME OLD-VERSION OLD-ARCH OLD-MULTIARCH DIRECTION NEW-VERSION NEW-ARCH NEW-MULTIARCH FILE|**CONFIGURE**|**REMOVE**
 //! ```
 //!
-//! Version 2 has neither architectures nor multi-arch, version 1 the files alone. Root wrote it to root's program, so
-//! it is hardly hostile, but a pipe may be cut: what is not understood is passed over and said, and everything that
-//! is understood is looked at.
+//! Version 2 lacks the architecture and multi-arch fields, and version 1 lists only the files. The input comes from
+//! root and is unlikely to be hostile, but it may be truncated: malformed lines are reported and skipped, and all other
+//! lines are checked.
 
 use crate::Change;
 use std::path::PathBuf;
 
-/// No upgrade is larger: a line has 200 bytes, and Debian 70,000 packages.
+/// Maximum input size, in bytes. No upgrade is larger: a line has about 200 bytes, and Debian has 70,000 packages.
 pub const INPUT_MAX: u64 = 64 << 20;
 
-/// What was read.
+/// The parsed input of the hook.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Request {
-    /// What will be installed.
+    /// The packages to be installed.
     pub changes: Vec<Change>,
-    /// Another system than this one is installed to.
+    /// Whether apt is installing into a root directory other than `/`.
     pub elsewhere: bool,
-    /// What was not understood.
+    /// Parse errors.
     pub problems: Vec<String>,
 }
 
-/// Reads what apt says.
+/// Parses the input of the hook.
 #[must_use]
 pub fn read(input: &[u8]) -> Request {
     let text = String::from_utf8_lossy(input);
@@ -39,7 +39,7 @@ pub fn read(input: &[u8]) -> Request {
         for line in std::iter::once(first).chain(lines).filter(|line| !line.is_empty()) {
             match file_alone(line) {
                 Some(change) => request.changes.push(change),
-                None => request.problems.push(format!("apt's line \"{}\" names no file", short(line))),
+                None => request.problems.push(format!("line \"{}\" from apt is not an absolute path", short(line))),
             }
         }
         return request;
@@ -48,7 +48,8 @@ pub fn read(input: &[u8]) -> Request {
         "2" => 5,
         "3" => 9,
         _ => {
-            request.problems.push(format!("apt speaks version {} here; 1 to 3 are known", short(version)));
+            let problem = format!("apt uses hook protocol version {}, but only 1 to 3 are supported", short(version));
+            request.problems.push(problem);
             return request;
         }
     };
@@ -59,13 +60,13 @@ pub fn read(input: &[u8]) -> Request {
     for line in lines.filter(|line| !line.is_empty()) {
         match of_line(line, fields) {
             Some(change) => request.changes.extend(change),
-            None => request.problems.push(format!("apt's line \"{}\" is cut off", short(line))),
+            None => request.problems.push(format!("line \"{}\" from apt is truncated", short(line))),
         }
     }
     request
 }
 
-/// What a line says; what is only configured or removed is no matter.
+/// Parses a package line. Returns `None` if it is malformed, and `Some(None)` if it does not unpack a package.
 fn of_line(line: &str, fields: usize) -> Option<Option<Change>> {
     let parts: Vec<&str> = line.splitn(fields, ' ').collect();
     let [name, installed, .., action] = parts.as_slice() else { return None };
@@ -79,11 +80,11 @@ fn of_line(line: &str, fields: usize) -> Option<Option<Change>> {
     if !action.starts_with('/') {
         return None;
     }
-    let some = |text: &str| (text != "-" && !text.is_empty()).then(|| text.to_owned());
+    let optional = |text: &str| (text != "-" && !text.is_empty()).then(|| text.to_owned());
     Some(Some(Change {
-        name: some(name),
-        installed: some(installed),
-        version: some(version),
+        name: optional(name),
+        installed: optional(installed),
+        version: optional(version),
         file: Some(PathBuf::from(action)),
     }))
 }
@@ -103,7 +104,7 @@ mod tests {
 
     const V3: &str = "VERSION 3\nAPT::Architecture=amd64\nDir=/\nDPkg::Pre-Install-Pkgs::=x\n\n\
         helper 4.0-1 amd64 same > 3.0-1 amd64 same /var/cache/apt/archives/helper_3.0-1_amd64.deb\n\
-        new - - none < 1:2.0 all none /tmp/a folder/new.deb\n\
+        new - - none < 1:2.0 all none /tmp/a dir/new.deb\n\
         helper 4.0-1 amd64 same > 3.0-1 amd64 same **CONFIGURE**\n\
         gone 1.0 all none > - - none **REMOVE**\n";
 
@@ -123,7 +124,7 @@ mod tests {
             request.changes,
             [
                 change("helper", Some("4.0-1"), "3.0-1", "/var/cache/apt/archives/helper_3.0-1_amd64.deb"),
-                change("new", None, "1:2.0", "/tmp/a folder/new.deb"),
+                change("new", None, "1:2.0", "/tmp/a dir/new.deb"),
             ]
         );
         assert_eq!((request.elsewhere, request.problems), (false, Vec::new()));
@@ -151,7 +152,7 @@ mod tests {
             assert!(request.changes.len() <= 2);
         }
         let cut = read(&V3.as_bytes()[..V3.find("/var/cache").unwrap() - 1]);
-        assert!(cut.changes.is_empty() && cut.problems[0].contains("is cut off"), "{cut:?}");
+        assert!(cut.changes.is_empty() && cut.problems[0].contains("is truncated"), "{cut:?}");
         let unknown = read(b"VERSION 9\n\nwhatever\n");
         assert!(unknown.problems[0].contains("version 9"));
         assert_eq!(read(b""), Request::default());

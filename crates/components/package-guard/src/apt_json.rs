@@ -1,18 +1,17 @@
-//! The hooks of apt's command line that speak JSON-RPC 2.0 (apt's `json-hooks-protocol`), before it asks "Do you
-//! want to continue?".
+//! The JSON-RPC 2.0 hook of apt's command line (`json-hooks-protocol`), which runs before "Do you want to continue?".
 //!
-//! They can stop nothing. What would be refused is said here, so that somebody at a terminal knows it before they
-//! answer and not afterwards. Each message ends with an empty line; the first one asks which version is spoken.
+//! This hook cannot stop an installation. It warns of a pending refusal, so that the user knows before confirming.
+//! Each message ends with an empty line, and the first message negotiates the protocol version.
 
 use crate::Change;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
 
-/// A message has a line, which holds every package that is touched.
+/// Maximum message size, in bytes. A message is a single line that lists every affected package.
 const LINE_MAX: u64 = 64 << 20;
 
-/// The versions of the protocol that are spoken.
+/// The supported protocol versions, in order of preference.
 const VERSIONS: [&str; 2] = ["0.2", "0.1"];
 
 #[derive(Deserialize)]
@@ -45,14 +44,14 @@ struct Version {
     version: String,
 }
 
-/// Speaks with apt until it says goodbye, and hands what it is about to do to `told`.
+/// Handles messages from apt until `bye` or the end of the input, and passes the planned changes to `on_changes`.
 ///
 /// # Errors
-/// The connection breaks, or what comes is no message.
+/// An I/O operation fails, or a message is malformed.
 pub fn serve(
     input: &mut impl BufRead,
     out: &mut impl Write,
-    mut told: impl FnMut(&[Change]),
+    mut on_changes: impl FnMut(&[Change]),
 ) -> io::Result<()> {
     loop {
         let mut line = Vec::new();
@@ -66,20 +65,20 @@ pub fn serve(
         let message: Message = serde_json::from_slice(&line)?;
         match message.method.as_str() {
             "org.debian.apt.hooks.hello" => {
-                let spoken = message.params["versions"].as_array().into_iter().flatten();
-                let spoken: Vec<&str> = spoken.filter_map(Value::as_str).collect();
-                let common = VERSIONS.iter().find(|version| spoken.contains(*version));
-                let answer = match common {
+                let offered = message.params["versions"].as_array().into_iter().flatten();
+                let offered: Vec<&str> = offered.filter_map(Value::as_str).collect();
+                let common = VERSIONS.iter().find(|version| offered.contains(*version));
+                let response = match common {
                     Some(version) => {
                         json!({"jsonrpc": "2.0", "id": message.id, "result": {"version": version}})
                     }
                     None => json!({"jsonrpc": "2.0", "id": message.id,
                         "error": {"code": -32602, "message": "no version in common"}}),
                 };
-                write!(out, "{answer}\n\n")?;
+                write!(out, "{response}\n\n")?;
                 out.flush()?;
             }
-            "org.debian.apt.hooks.install.pre-prompt" => told(&changes(&message.params)),
+            "org.debian.apt.hooks.install.pre-prompt" => on_changes(&changes(&message.params)),
             "org.debian.apt.hooks.bye" => return Ok(()),
             _ => {}
         }
@@ -93,8 +92,8 @@ fn changes(params: &Value) -> Vec<Change> {
     read.filter(is_installed)
         .map(|package| Change {
             name: Some(package.name),
-            installed: package.versions.current.map(|it| it.version),
-            version: package.versions.install.map(|it| it.version),
+            installed: package.versions.current.map(|entry| entry.version),
+            version: package.versions.install.map(|entry| entry.version),
             file: None,
         })
         .collect()

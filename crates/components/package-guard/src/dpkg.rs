@@ -1,7 +1,7 @@
 //! Finds the packages that dpkg is about to install, for its hook `pre-invoke` (dpkg(1)).
 //!
-//! It tells that program what it was asked (`DPKG_HOOK_ACTION`) and not with which files; those are on its own command
-//! line, which is read from `/proc`. Whatever is unpacked past dpkg is found afterwards.
+//! dpkg passes the action to the hook (`DPKG_HOOK_ACTION`), but not the files, so they are read from dpkg's command
+//! line in `/proc`. Files that are unpacked without dpkg are detected afterwards.
 
 use crate::Change;
 use rustix::process::{Pid, getppid};
@@ -9,13 +9,13 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
-/// dpkg starts a shell for it, which may start another.
+/// Maximum number of ancestors searched for dpkg. It runs the hook through a shell, which may start another.
 const ANCESTORS_MAX: usize = 4;
 
-/// More files than any command line names, also with `--recursive`.
+/// Maximum number of files; more than any command line names, even with `--recursive`.
 const FILES_MAX: usize = 100_000;
 
-/// Options with a value of their own, which may stand in a word after them.
+/// Options that take a value, which may be the next argument.
 const VALUES: [&str; 15] = [
     "--admindir",
     "--root",
@@ -34,38 +34,38 @@ const VALUES: [&str; 15] = [
     "--abort-after",
 ];
 
-/// A dpkg that runs.
+/// An invocation of dpkg.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// Its arguments, without its name.
+    /// The arguments, without the program name.
     pub arguments: Vec<OsString>,
-    /// Where it was started.
+    /// The working directory.
     pub folder: PathBuf,
 }
 
 impl Run {
-    /// The one that started this process; nothing: none did.
+    /// Finds the dpkg among the ancestors of this process, if there is one.
     #[must_use]
     pub fn of_this_process() -> Option<Self> {
         let mut process = getppid()?;
         for _ in 0..ANCESTORS_MAX {
-            let of = |name: &str| PathBuf::from(format!("/proc/{}/{name}", process.as_raw_nonzero()));
-            let line = std::fs::read(of("cmdline")).ok()?;
+            let proc_path = |name: &str| PathBuf::from(format!("/proc/{}/{name}", process.as_raw_nonzero()));
+            let line = std::fs::read(proc_path("cmdline")).ok()?;
             let mut words = line.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec()));
             let name = words.next()?;
             if Path::new(&name).file_name().is_some_and(|name| name == "dpkg") {
                 let mut arguments: Vec<OsString> = words.collect();
-                // After the last zero.
+                // Drop the empty string after the final NUL.
                 arguments.pop();
-                let folder = std::fs::read_link(of("cwd")).ok()?;
-                return Some(Self { arguments, folder });
+                let dir = std::fs::read_link(proc_path("cwd")).ok()?;
+                return Some(Self { arguments, folder: dir });
             }
-            process = parent(&std::fs::read_to_string(of("stat")).ok()?)?;
+            process = parent(&std::fs::read_to_string(proc_path("stat")).ok()?)?;
         }
         None
     }
 
-    /// What will be unpacked; nothing: another system than this one is installed to.
+    /// Returns the packages that will be unpacked, or `None` if dpkg is installing into another root directory.
     #[must_use]
     pub fn changes(&self) -> Option<Vec<Change>> {
         let (mut named, mut recursive, mut only_names) = (Vec::new(), false, false);
@@ -89,7 +89,7 @@ impl Run {
                     return None;
                 }
                 "-D" => drop(words.next()),
-                // Letters together, as in `-iR`.
+                // Combined short options, as in `-iR`.
                 _ if !option.starts_with("--") => recursive |= option.contains('R'),
                 _ => {}
             }
@@ -105,19 +105,19 @@ fn is_this_system(root: &str) -> bool {
     root.is_empty() || std::fs::canonicalize(root).is_ok_and(|root| root == Path::new("/"))
 }
 
-/// What dpkg looks for: every `*.deb` below a folder.
+/// Finds every `*.deb` file under a directory, as `dpkg --recursive` does.
 fn below(path: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut open = vec![path.to_owned()];
-    let mut looked = 0;
+    let mut visited = 0;
     while let Some(path) = open.pop() {
-        looked += 1;
-        if looked > FILES_MAX {
+        visited += 1;
+        if visited > FILES_MAX {
             break;
         }
         match std::fs::read_dir(&path) {
             Ok(entries) => open.extend(entries.flatten().map(|entry| entry.path())),
-            Err(_) if path.extension().is_some_and(|it| it == "deb") => found.push(path),
+            Err(_) if path.extension().is_some_and(|extension| extension == "deb") => found.push(path),
             Err(_) => {}
         }
     }
@@ -125,8 +125,8 @@ fn below(path: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The parent in `/proc/PID/stat`: the second field after the name, which may hold anything but ends with the last
-/// parenthesis.
+/// Parses the parent PID from `/proc/PID/stat`. It is the second field after the process name, which may contain any
+/// character but ends at the last closing parenthesis.
 fn parent(stat: &str) -> Option<Pid> {
     let after = stat.rsplit_once(')')?.1;
     Pid::from_raw(after.split_ascii_whitespace().nth(1)?.parse().ok()?)
@@ -136,9 +136,9 @@ fn parent(stat: &str) -> Option<Pid> {
 mod tests {
     use super::*;
 
-    fn run(folder: &Path, words: &[&str]) -> Option<Vec<PathBuf>> {
+    fn run(dir: &Path, words: &[&str]) -> Option<Vec<PathBuf>> {
         let arguments = words.iter().map(OsString::from).collect();
-        let changes = Run { arguments, folder: folder.to_owned() }.changes()?;
+        let changes = Run { arguments, folder: dir.to_owned() }.changes()?;
         Some(changes.into_iter().map(|change| change.file.unwrap()).collect())
     }
 
@@ -150,19 +150,19 @@ mod tests {
         std::fs::write(&a, "").unwrap();
         std::fs::write(&deep, "").unwrap();
         std::fs::write(dir.path().join("below/readme"), "").unwrap();
-        let of = |words: &[&str]| run(dir.path(), words);
+        let files_for = |words: &[&str]| run(dir.path(), words);
         let only_a = Some(vec![a.clone()]);
-        assert_eq!(of(&["-i", "a.deb"]), only_a);
-        assert_eq!(of(&["--force-all", "--install", a.to_str().unwrap()]), only_a);
-        assert_eq!(of(&["--status-fd", "21", "--no-triggers", "--unpack", "a.deb", "gone.deb"]), only_a);
-        assert_eq!(of(&["--log=/dev/null", "-D", "2", "-i", "--", "a.deb"]), only_a);
-        assert_eq!(of(&["-iR", "below"]), Some(vec![deep.clone()]));
-        assert_eq!(of(&["--unpack", "--auto-deconfigure", "--recursive", "."]), Some(vec![a, deep]));
-        assert_eq!(of(&["--configure", "-a"]), Some(Vec::new()));
-        assert_eq!(of(&["--root=/", "-i", "a.deb"]), only_a);
-        assert_eq!(of(&["--root", "/mnt", "-i", "a.deb"]), None, "another system");
-        assert_eq!(of(&["--instdir=below", "-i", "a.deb"]), None);
-        assert_eq!(of(&["-i", "--root"]), Some(Vec::new()), "cut off");
+        assert_eq!(files_for(&["-i", "a.deb"]), only_a);
+        assert_eq!(files_for(&["--force-all", "--install", a.to_str().unwrap()]), only_a);
+        assert_eq!(files_for(&["--status-fd", "21", "--no-triggers", "--unpack", "a.deb", "gone.deb"]), only_a);
+        assert_eq!(files_for(&["--log=/dev/null", "-D", "2", "-i", "--", "a.deb"]), only_a);
+        assert_eq!(files_for(&["-iR", "below"]), Some(vec![deep.clone()]));
+        assert_eq!(files_for(&["--unpack", "--auto-deconfigure", "--recursive", "."]), Some(vec![a, deep]));
+        assert_eq!(files_for(&["--configure", "-a"]), Some(Vec::new()));
+        assert_eq!(files_for(&["--root=/", "-i", "a.deb"]), only_a);
+        assert_eq!(files_for(&["--root", "/mnt", "-i", "a.deb"]), None, "another root directory");
+        assert_eq!(files_for(&["--instdir=below", "-i", "a.deb"]), None);
+        assert_eq!(files_for(&["-i", "--root"]), Some(Vec::new()), "option without a value");
     }
 
     #[test]

@@ -2,10 +2,10 @@
 //!
 //! | File | Written by | Read by |
 //! |---|---|---|
-//! | `policy.json` | the daemon, whenever another baseline counts | hooks |
+//! | `policy.json` | the daemon, when the current baseline changes | hooks |
 //! | `permits.json` | `steadfast guard allow`; the daemon, for its own rollouts | hooks, the daemon |
-//! | `notes/*.json` | hooks | the daemon, which tells them and removes them |
-//! | `lock` | whoever changes `permits.json` | |
+//! | `notes/*.json` | hooks | the daemon, which reports and removes them |
+//! | `lock` | locked by every writer of `permits.json` | |
 
 use model::stored::{Baseline, GuardNote, GuardPolicy, Permit, Permits, Versioned};
 use model::{ClusterName, NodeName, Timestamp};
@@ -16,13 +16,13 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// So many notes may wait for a daemon that is not there.
+/// Maximum number of pending notes, which accumulate while the daemon is not running.
 const NOTES_MAX: usize = 1_000;
 
-/// No file here is larger.
+/// Maximum number of bytes read from a file.
 const FILE_MAX: u64 = 64 << 20;
 
-/// The folder.
+/// The guard's directory on a node.
 #[derive(Debug, Clone)]
 pub struct Folder(PathBuf);
 
@@ -33,51 +33,51 @@ pub struct Policy {
     pub cluster: ClusterName,
     /// The node that the policy is for.
     pub node: NodeName,
-    /// What was validated.
+    /// The verified baseline.
     pub baseline: Baseline,
 }
 
-/// The reasons for which there is no policy.
+/// The reason why no policy is available.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
-    /// Nothing was validated yet, or this node is no member.
-    #[error("nothing was validated yet on this node")]
+    /// No baseline has been captured, or this node is not a cluster member.
+    #[error("this node has no baseline yet")]
     None,
-    /// A file cannot be read.
-    #[error("{}: {source}", path.display())]
+    /// The policy file cannot be read.
+    #[error("cannot read {}: {source}", path.display())]
     Unreadable {
         /// Path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The cause.
         source: io::Error,
     },
-    /// It is not what the daemon wrote.
-    #[error("{}: {why}", path.display())]
+    /// The policy file cannot be parsed, or its signature is invalid.
+    #[error("policy file {} is invalid: {why}", path.display())]
     Damaged {
         /// Path of the file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The parse or verification error.
         why: String,
     },
 }
 
 impl Folder {
-    /// Of a node with this data directory.
+    /// Returns the guard directory under a node's data directory.
     #[must_use]
     pub fn in_data_dir(data_dir: &Path) -> Self {
         Self(data_dir.join("guard"))
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
     }
 
-    /// The policy, verified.
+    /// Loads the policy and verifies the signature of its baseline.
     ///
     /// # Errors
-    /// [`PolicyError`]: nothing can be decided.
+    /// The policy is missing, unreadable or invalid.
     pub fn policy(&self) -> Result<Policy, PolicyError> {
         let path = self.0.join("policy.json");
         let bytes = match read(&path) {
@@ -92,10 +92,10 @@ impl Folder {
         Ok(Policy { cluster: policy.cluster, node: policy.node, baseline })
     }
 
-    /// Replaces the policy; nothing: this node has none.
+    /// Replaces the policy, or removes it if `policy` is `None`.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The file cannot be written or removed.
     pub fn set_policy(&self, policy: Option<&GuardPolicy>) -> io::Result<()> {
         let path = self.0.join("policy.json");
         match policy {
@@ -110,7 +110,7 @@ impl Folder {
         }
     }
 
-    /// The permits that are in force. A damaged file counts as none.
+    /// Returns the stored permits, which may include expired ones. A corrupt file counts as empty.
     #[must_use]
     pub fn permits(&self) -> Vec<Permit> {
         let read = read(&self.0.join("permits.json")).ok();
@@ -118,10 +118,10 @@ impl Folder {
         permits.unwrap_or_default().permits
     }
 
-    /// Changes what may be installed all the same. What has run out goes.
+    /// Removes expired permits and applies `change` to the rest, under an exclusive lock.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The lock cannot be taken, or the file cannot be written.
     pub fn change_permits(&self, now: Timestamp, change: impl FnOnce(&mut Vec<Permit>)) -> io::Result<()> {
         self.make()?;
         let path = self.0.join("lock");
@@ -133,36 +133,36 @@ impl Folder {
         file_store::write_whole(&self.0.join("permits.json"), &Versioned::encode(&Permits { permits }))
     }
 
-    /// Leaves word of what was done.
+    /// Writes a note for the daemon to report.
     ///
     /// # Errors
-    /// Those of the file system, or too many wait already.
+    /// The note cannot be written, or too many notes are pending.
     pub fn note(&self, note: &GuardNote) -> io::Result<()> {
         let notes = self.0.join("notes");
         DirBuilder::new().recursive(true).mode(0o700).create(&notes)?;
         if std::fs::read_dir(&notes)?.take(NOTES_MAX).count() >= NOTES_MAX {
-            return Err(io::Error::other("too many wait for the daemon already"));
+            return Err(io::Error::other("too many guard notes are waiting to be reported by the daemon"));
         }
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let name = format!("{:020}-{}.json", since.as_nanos(), std::process::id());
         file_store::write_whole(&notes.join(name), &Versioned::encode(note))
     }
 
-    /// What waits to be told, the oldest first. What cannot be read is removed: it says nothing to anybody.
+    /// Returns the pending notes, oldest first. Unreadable notes are removed, because they cannot be reported.
     #[must_use]
     pub fn notes(&self) -> Vec<(PathBuf, GuardNote)> {
         let entries = std::fs::read_dir(self.0.join("notes")).into_iter().flatten().flatten();
         let is_note = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "json");
         let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_note).collect();
         paths.sort();
-        let one = |path: PathBuf| match read(&path).ok().and_then(|bytes| Versioned::decode(&bytes).ok()) {
+        let read_note = |path: PathBuf| match read(&path).ok().and_then(|bytes| Versioned::decode(&bytes).ok()) {
             Some(note) => Some((path, note)),
             None => {
                 let _ = std::fs::remove_file(&path);
                 None
             }
         };
-        paths.into_iter().filter_map(one).collect()
+        paths.into_iter().filter_map(read_note).collect()
     }
 
     fn make(&self) -> io::Result<()> {

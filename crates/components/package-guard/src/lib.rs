@@ -1,24 +1,23 @@
-//! Stands beside package managers and says no to something older over something newer, before a file is touched.
+//! Hooks into package managers and refuses downgrades below the baseline before any file is changed.
 //!
 //! ```text
 //!   daemon --> policy.json --+
-//!   steadfast guard allow --> permits.json --+--> answer --> the installer goes on, or stops
-//!   apt, dpkg: what is offered --------------+       |
+//!   steadfast guard allow --> permits.json --+--> decision --> the installer continues or stops
+//!   apt, dpkg: offered packages -------------+       |
 //!   daemon <-- notes/ <------------------------------+
 //! ```
 //!
-//! **It asks nobody.** The daemon keeps the validated set, signed, in a file on each node; whoever asks reads that, so
-//! a dead or hung daemon delays no installer by a millisecond, and there is one way to decide and not two. What was
-//! decided is left beside it for the daemon to tell.
+//! **The guard does not contact the daemon.** The daemon keeps the signed baseline in a file on each node, and the
+//! hooks read that file. A dead or hung daemon therefore never delays an installer, and there is only one decision
+//! path. Decisions are written to notes, which the daemon reports later.
 //!
-//! **It is in nobody's way.** Whatever keeps it from deciding (no policy, a damaged one, a package that it cannot
-//! read) lets the installer go on, and is said: the file that is wrong is found afterwards, the machine that cannot
-//! be patched is not.
+//! **The guard fails open.** If it cannot decide (no policy, a corrupt policy, an unreadable package), the installer
+//! continues and any error is printed. A wrong file is detected afterwards; a machine that cannot be patched is not.
 //!
-//! * [`apt`], [`apt_json`], [`dpkg`]: what the three hooks are told.
-//! * [`offers`]: what that means for the files of the baseline. [`answer`]: what becomes of it.
-//! * [`pins`], [`shield`]: the same, in apt's and dpkg's own words, so that they do not even try.
-//! * [`folder`]: the files.
+//! * [`apt`], [`apt_json`], [`dpkg`]: parse the input of the three hooks.
+//! * [`offers`]: determines the effect on the baseline's files. [`decision`]: allows or refuses it.
+//! * [`pins`], [`shield`]: express the same rules as apt preferences and dpkg conflicts, which prevent the attempt.
+//! * [`guard_dir`]: the files on disk.
 
 pub mod answer;
 pub mod apt;
@@ -34,12 +33,12 @@ use std::path::PathBuf;
 /// The change that an installer is about to make to one package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// Its name, as far as the installer says it.
+    /// The package name, if the installer provides it.
     pub name: Option<String>,
-    /// The version that is installed, if one is; what the installer does not say is looked up.
+    /// The installed version, if any. Looked up in the dpkg database if the installer does not provide it.
     pub installed: Option<String>,
-    /// The version that it is to be.
+    /// The version to be installed.
     pub version: Option<String>,
-    /// The file that it comes from.
+    /// The package file.
     pub file: Option<PathBuf>,
 }

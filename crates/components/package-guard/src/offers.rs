@@ -1,7 +1,7 @@
 //! Offers: the changes that an installer would make to files of the baseline.
 //!
-//! Of most packages their names and versions say enough. One of another name may bring a file of the baseline as
-//! well; its file is opened for that, which takes a fraction of a millisecond where it lists what it has.
+//! For most packages the name and version suffice. A package with another name may also contain a file of the
+//! baseline, so its archive is inspected, which takes a fraction of a millisecond if the package lists its files.
 
 use crate::Change;
 use baselines::guard::Offer;
@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// A package that does not say what it has is unpacked only if it is no larger: that takes a second at most.
+/// Maximum size of a package without a file list that is still unpacked, in bytes. That takes at most a second.
 const UNLISTED_MAX: u64 = 32 << 20;
 
-/// So much is unpacked of one package at most.
+/// Maximum number of bytes unpacked from one package.
 const UNPACKED_MAX: u64 = 512 << 20;
 
 fn open_package(path: &Path) -> Result<(Deb, File), ArchiveError> {
@@ -26,7 +26,7 @@ fn open_package(path: &Path) -> Result<(Deb, File), ArchiveError> {
     Ok((Deb::read(&mut file)?, file))
 }
 
-/// The offers that an installer's changes come to, and the problems that were met.
+/// Converts an installer's changes to offers. Also returns the errors that occurred.
 #[must_use]
 pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Vec<Offer>, Vec<String>) {
     let mut problems = Vec::new();
@@ -34,10 +34,10 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
     let wanted: BTreeMap<PathBuf, &AbsolutePath> =
         baseline.components.keys().map(|path| (links.resolved(path.as_path()), path)).collect();
     let names: BTreeSet<&str> =
-        baseline.components.values().filter_map(|it| Some(it.package.as_ref()?.name.as_str())).collect();
-    // Most packages are none of the baseline's: all its files are another's for them.
+        baseline.components.values().filter_map(|entry| Some(entry.package.as_ref()?.name.as_str())).collect();
+    // Most packages are not in the baseline, so every baseline file is foreign to them.
     let all: BTreeSet<PathBuf> = wanted.keys().cloned().collect();
-    // Read when the first one needs it.
+    // The dpkg database is read on first use.
     let mut installed: Option<BTreeMap<String, String>> = None;
     let mut offers = Vec::new();
     for change in changes {
@@ -50,16 +50,16 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
         let name = change.name.clone().or_else(|| opened.as_ref().map(|(deb, _)| deb.name.clone()));
         let version = change.version.clone().or_else(|| opened.as_ref().map(|(deb, _)| deb.version.clone()));
         let (Some(name), Some(version)) = (name, version) else { continue };
-        let of_dpkg = || {
+        let from_dpkg = || {
             let all = installed.get_or_insert_with(|| versions(root, &mut problems));
             all.get(&name).cloned()
         };
-        let installed = change.installed.clone().or_else(of_dpkg);
+        let installed = change.installed.clone().or_else(from_dpkg);
         let files = match opened {
             Some((deb, mut file)) => {
-                let of_others =
+                let foreign =
                     names.contains(deb.name.as_str()).then(|| others(baseline, &wanted, &deb.name));
-                match files(&deb, &mut file, of_others.as_ref().unwrap_or(&all), &links) {
+                match files(&deb, &mut file, foreign.as_ref().unwrap_or(&all), &links) {
                     Ok(files) => files
                         .into_iter()
                         .filter_map(|(path, file)| Some(((*wanted.get(&path)?).clone(), component(file))))
@@ -78,10 +78,10 @@ pub fn from_changes(baseline: &Baseline, changes: &[Change], root: &Path) -> (Ve
     (offers, problems)
 }
 
-/// The files of the baseline that are not this package's own: of its own its version says enough.
+/// Returns the baseline files that do not belong to package `name`. For its own files, comparing versions suffices.
 fn others(baseline: &Baseline, wanted: &BTreeMap<PathBuf, &AbsolutePath>, name: &str) -> BTreeSet<PathBuf> {
     let is_own = |path: &AbsolutePath| {
-        let package = baseline.components.get(path).and_then(|it| it.package.as_ref());
+        let package = baseline.components.get(path).and_then(|entry| entry.package.as_ref());
         package.is_some_and(|package| package.name == name)
     };
     wanted.iter().filter(|(_, path)| !is_own(path)).map(|(resolved, _)| resolved.clone()).collect()
@@ -98,7 +98,7 @@ fn files(
     }
     let length = file.metadata().map(|found| found.len()).unwrap_or(u64::MAX);
     if deb.listed.is_none() && length > UNLISTED_MAX {
-        return Err(format!("it does not list its files, and is too large to look ({length} bytes)"));
+        return Err(format!("the package has no file list and is too large to inspect ({length} bytes)"));
     }
     deb.files(file, wanted, links, UNPACKED_MAX).map_err(|error| error.to_string())
 }
@@ -119,10 +119,10 @@ fn component(file: DebFile) -> Component {
     Component { content, mode, uid: file.uid, gid: file.gid, package: None, defines, symbols }
 }
 
-/// The versions that dpkg has installed, by package.
+/// Reads the installed version of each package from the dpkg database.
 fn versions(root: &Path, problems: &mut Vec<String>) -> BTreeMap<String, String> {
     match Dpkg::read(root) {
-        Ok(Some(dpkg)) => dpkg.packages().iter().map(|it| (it.name.clone(), it.version.clone())).collect(),
+        Ok(Some(dpkg)) => dpkg.packages().iter().map(|pkg| (pkg.name.clone(), pkg.version.clone())).collect(),
         Ok(None) => BTreeMap::new(),
         Err(error) => {
             problems.push(error.to_string());

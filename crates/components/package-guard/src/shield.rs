@@ -1,20 +1,20 @@
-//! A package without files that conflicts with what the guard would refuse.
+//! The shield: an empty package that conflicts with the versions that the guard would refuse.
 //!
-//! dpkg and apt keep to it by themselves: apt looks for another way, and `dpkg -i` says no, also where the hooks
-//! have been taken out. It is protected, so nobody removes it in passing.
+//! dpkg and apt enforce the conflicts themselves, even if the hooks have been removed: apt looks for another solution,
+//! and `dpkg -i` fails. The package is marked `Protected`, so that it is not removed by accident.
 
 use baselines::guard;
 use model::stored::{Baseline, PackageScheme, Permit};
 use model::{ClusterName, Timestamp};
 use std::io;
 
-/// Its name.
+/// Name of the shield package.
 pub const NAME: &str = "steadfast-shield";
 
-/// The package's file for dpkg. What somebody has leave to install it does not speak of.
+/// Builds the `.deb` file. Packages with a valid permit are omitted from the conflicts.
 ///
 /// # Errors
-/// None that is known of.
+/// None are expected, because the archive is built in memory.
 pub fn package(
     cluster: &ClusterName,
     baseline: &Baseline,
@@ -26,10 +26,10 @@ pub fn package(
 
 fn control(cluster: &ClusterName, baseline: &Baseline, permits: &[Permit], now: Timestamp) -> String {
     let is_permitted = |name: &str| permits.iter().any(|permit| permit.package == name && now < permit.until);
-    let least = guard::least(baseline).into_values().filter(|it| it.scheme == PackageScheme::Dpkg);
+    let least = guard::least(baseline).into_values().filter(|package| package.scheme == PackageScheme::Dpkg);
     let mut conflicts: Vec<String> = least
-        .filter(|it| !is_permitted(&it.name))
-        .map(|it| format!("{} (<< {})", it.name, it.version))
+        .filter(|package| !is_permitted(&package.name))
+        .map(|package| format!("{} (<< {})", package.name, package.version))
         .collect();
     for (name, versions) in guard::withdrawn(baseline) {
         let all = versions.iter().filter(|_| !is_permitted(&name));
@@ -43,14 +43,14 @@ fn control(cluster: &ClusterName, baseline: &Baseline, permits: &[Permit], now: 
     format!(
         "Package: {NAME}\nVersion: {version}\nArchitecture: all\nMaintainer: Steadfast <root@localhost>\n\
          Priority: optional\nSection: admin\nProtected: yes\n{conflicts}\
-         Description: keeps cluster {cluster} from older components\n \
-         It conflicts with what is older than baseline {generation} validated. It has no files. It is made on this\n \
-         node, by `steadfast guard shield`; `steadfast explain 21030` says more.\n",
+         Description: protects cluster {cluster} from component downgrades\n \
+         This empty package conflicts with versions older than those in baseline {generation}. It was generated on\n \
+         this node by `steadfast guard shield`. For details, run `steadfast explain 21030`.\n",
         version = version(baseline),
     )
 }
 
-/// The version of the package for a baseline.
+/// Returns the version of the shield package for a baseline.
 #[must_use]
 pub fn version(baseline: &Baseline) -> String {
     baseline.generation.to_string()

@@ -1,4 +1,4 @@
-//! Packages that are offered to a node, as files that were made for it.
+//! Tests of the guard's decisions, with generated Debian packages.
 
 use super::*;
 use crate::folder::tests::{installed, signed};
@@ -32,7 +32,7 @@ fn file(content: &[u8], package: Option<&str>) -> Component {
     }
 }
 
-/// The library of `helper` 4.0-1, and a plug-in of no package.
+/// A baseline with the library of `helper` 4.0-1 and a plug-in that belongs to no package.
 pub(crate) fn baseline() -> Baseline {
     let components =
         BTreeMap::from([(path(LIBRARY), file(b"four", Some("4.0-1"))), (path(OWN), file(b"tape", None))]);
@@ -63,7 +63,7 @@ fn known_content(content: &[u8]) -> model::stored::KnownContent {
     model::stored::KnownContent { generation: BaselineGeneration(1), content, package }
 }
 
-/// A node with `helper` in that version, and files of packages.
+/// A node root with a policy and with `helper` installed.
 struct Node {
     root: tempfile::TempDir,
     folder: Folder,
@@ -72,10 +72,10 @@ struct Node {
 impl Node {
     fn new(version: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
-        let folder = Folder::in_data_dir(&root.path().join("data"));
-        folder.set_policy(Some(&signed(&baseline()))).unwrap();
+        let dir = Folder::in_data_dir(&root.path().join("data"));
+        dir.set_policy(Some(&signed(&baseline()))).unwrap();
         installed(root.path(), "helper", version);
-        Self { root, folder }
+        Self { root, folder: dir }
     }
 
     fn package(&self, name: &str, version: &str, files: &[NewFile<'_>]) -> PathBuf {
@@ -99,17 +99,17 @@ fn one<'a>(path: &'a str, content: &'a [u8]) -> NewFile<'a> {
 fn something_older_is_refused_and_told_with_everything_that_helps() {
     let node = Node::new("4.0-1");
     let old = node.package("helper", "3.0-1", &[one("usr/lib/libhelper.so.4", b"three")]);
-    let answer = node.answer(&old);
-    let text = answer.text();
+    let decision = node.answer(&old);
+    let text = decision.text();
     let expected = "\
 steadfast: refused: helper 3.0-1 is older than 4.0-1, which baseline 3 validated; installed is 4.0-1
   package    helper (helper_3.0-1_all.deb)
-  file       /usr/lib/libhelper.so.4 (plug-in /opt/tape/libtape.so stands on it)
+  file       /usr/lib/libhelper.so.4 (plug-in /opt/tape/libtape.so depends on it)
   installed  4.0-1
   offered    3.0-1
   validated  baseline 3 of cluster shop has helper 4.0-1
   override   root on n1: steadfast guard allow helper=3.0-1 --reason WHY
-Nothing was changed. Why there is a guard: steadfast explain 21030
+Nothing was changed. For details, run: steadfast explain 21030
 ";
     assert_eq!(text, expected);
 }
@@ -118,8 +118,8 @@ Nothing was changed. Why there is a guard: steadfast explain 21030
 fn what_is_the_same_or_newer_or_nobodys_passes_in_silence() {
     let node = Node::new("4.0-1");
     for (name, version) in [("helper", "4.0-1"), ("helper", "4.1"), ("other", "0.1")] {
-        let answer = node.answer(&node.package(name, version, &[one("usr/share/x", b"x")]));
-        assert!(answer.refused.is_empty() && answer.text().is_empty(), "{name} {version}: {}", answer.text());
+        let decision = node.answer(&node.package(name, version, &[one("usr/share/x", b"x")]));
+        assert!(decision.refused.is_empty() && decision.text().is_empty(), "{name} {version}: {}", decision.text());
     }
 }
 
@@ -133,7 +133,7 @@ fn another_package_that_brings_an_older_file_is_refused_for_it() {
         "{text}"
     );
     assert!(text.contains("steadfast guard allow option-pack=1.0"), "{text}");
-    // What nobody can order is let through, and found when it is there.
+    // Content of unknown age is allowed; the difference is detected after the installation.
     let foreign = node.package("patch", "1.0", &[one("opt/tape/libtape.so", b"another tape")]);
     assert!(node.answer(&foreign).refused.is_empty());
     let same = node.package("tape", "1.0", &[one("opt/tape/libtape.so", b"tape")]);
@@ -155,14 +155,14 @@ fn whoever_has_leave_passes_and_is_named_until_the_leave_is_over() {
         node.folder.change_permits(Timestamp::from_unix_ms(0), |all| *all = vec![permit]).unwrap();
     };
     give(permit("2.0-1", 9_000));
-    assert_eq!(node.answer(&old).refused.len(), 1, "of another version");
+    assert_eq!(node.answer(&old).refused.len(), 1, "the permit is for another version");
     give(permit("3.0-1", 5_000));
-    assert_eq!(node.answer(&old).refused.len(), 1, "it has run out");
+    assert_eq!(node.answer(&old).refused.len(), 1, "the permit has expired");
     give(permit("3.0-1", 9_000));
-    let mut answer = node.answer(&old);
-    assert!(answer.refused.is_empty());
-    assert!(answer.text().contains("helper 3.0-1 is let through: root on n1 said so (the vendor says so)"));
-    answer.note(&node.folder, "dpkg", Timestamp::from_unix_ms(5_000));
+    let mut decision = node.answer(&old);
+    assert!(decision.refused.is_empty());
+    assert!(decision.text().contains("helper 3.0-1 is allowed by a permit from root on n1 (the vendor says so)"));
+    decision.note(&node.folder, "dpkg", Timestamp::from_unix_ms(5_000));
     let notes = node.folder.notes();
     assert!(
         matches!(&notes[0].1.what, GuardDeed::Permitted { packages, .. } if packages[0].version == "3.0-1")
@@ -174,11 +174,11 @@ fn what_cannot_be_decided_is_said_and_let_through() {
     let node = Node::new("4.0-1");
     let cut = node.root.path().join("cut.deb");
     std::fs::write(&cut, b"!<arch>\n").unwrap();
-    let answer = node.answer(&cut);
-    assert!(answer.refused.is_empty() && answer.text().contains("cut.deb: it is no Debian package"));
+    let decision = node.answer(&cut);
+    assert!(decision.refused.is_empty() && decision.text().contains("cut.deb: it is no Debian package"));
     std::fs::write(node.folder.path().join("policy.json"), b"{").unwrap();
-    let answer = node.answer(&node.package("helper", "3.0-1", &[]));
-    assert!(answer.refused.is_empty() && answer.text().contains("not looked at"), "{}", answer.text());
+    let decision = node.answer(&node.package("helper", "3.0-1", &[]));
+    assert!(decision.refused.is_empty() && decision.text().contains("not checked"), "{}", decision.text());
     std::fs::remove_file(node.folder.path().join("policy.json")).unwrap();
-    assert_eq!(node.answer(&cut).text(), "", "no member, nothing to say");
+    assert_eq!(node.answer(&cut).text(), "", "a node without a policy prints nothing");
 }
