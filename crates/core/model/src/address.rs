@@ -1,4 +1,4 @@
-//! Addresses and paths, checked once at the edge.
+//! Network addresses and paths, validated when they are parsed.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -6,21 +6,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
-/// Where a daemon listens: an IP address and a port. No host names: name resolution that fails
-/// or changes must not be able to stop a cluster from forming.
+/// The IP address and port on which a daemon listens. Host names are not accepted, so that failed or changed name
+/// resolution cannot prevent a cluster from forming.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Endpoint(pub SocketAddr);
 
 impl Endpoint {
-    /// The same port on another address.
+    /// Returns an endpoint with the same port and another IP address.
     #[must_use]
     pub fn on(self, ip: IpAddr) -> Self {
         Self(SocketAddr::new(ip, self.0.port()))
     }
 }
 
-/// A text is not an address, a network or a path; the message says what was expected.
+/// An invalid endpoint, network or path. The message states the expected form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{given}` is not {what}")]
 pub struct InvalidAddress {
@@ -38,13 +38,13 @@ impl FromStr for Endpoint {
         let what = "an address and port such as 10.0.0.1:7400 or [fd00::1]:7400 (names are not resolved)";
         let address: SocketAddr = text.parse().map_err(|_| invalid(text, what))?;
         if address.port() == 0 || address.ip().is_unspecified() || address.ip().is_multicast() {
-            return Err(invalid(text, "an address of one host, with a port of 1 to 65535"));
+            return Err(invalid(text, "a unicast address with a port from 1 to 65535"));
         }
         Ok(Self(address))
     }
 }
 
-/// An address with the length of its network's prefix: `10.0.0.100/24`, `fd00::100/64`.
+/// An IP address with a prefix length: `10.0.0.100/24`, `fd00::100/64`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Network {
@@ -61,12 +61,12 @@ impl FromStr for Network {
         let (address, bits) = text.split_once('/').ok_or_else(|| invalid(text, what))?;
         let address: IpAddr = address.parse().map_err(|_| invalid(text, what))?;
         let prefix_bits: u8 = bits.parse().map_err(|_| invalid(text, what))?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        if prefix_bits == 0 || prefix_bits > most || bits.starts_with('+') {
+        let bits_max = if address.is_ipv4() { 32 } else { 128 };
+        if prefix_bits == 0 || prefix_bits > bits_max || bits.starts_with('+') {
             return Err(invalid(text, "an address whose prefix length is 1 to 32 (IPv4) or 1 to 128 (IPv6)"));
         }
         if address.is_unspecified() || address.is_multicast() {
-            return Err(invalid(text, "an address that one host can hold"));
+            return Err(invalid(text, "a unicast address"));
         }
         Ok(Self { address, prefix_bits })
     }
@@ -78,13 +78,13 @@ impl FromStr for Network {
 pub struct AbsolutePath(String);
 
 impl AbsolutePath {
-    /// The path.
+    /// Borrows the path.
     #[must_use]
     pub fn as_path(&self) -> &Path {
         Path::new(&self.0)
     }
 
-    /// The path, owned.
+    /// Returns an owned copy of the path.
     #[must_use]
     pub fn to_path_buf(&self) -> PathBuf {
         PathBuf::from(&self.0)
@@ -95,15 +95,15 @@ impl FromStr for AbsolutePath {
     type Err = InvalidAddress;
     fn from_str(text: &str) -> Result<Self, InvalidAddress> {
         let what = "an absolute path without `.` or `..`, such as /srv/site";
-        let plain = |c| matches!(c, Component::RootDir | Component::Normal(_));
-        // `components()` hides a `/./` in the middle, so the text is searched for it as well.
+        let is_plain = |c| matches!(c, Component::RootDir | Component::Normal(_));
+        // `components()` drops an inner `/./`, so the text is checked as well.
         let hidden_dot = text.split('/').any(|part| part == "." || part == "..");
-        let good = text.starts_with('/')
+        let is_valid = text.starts_with('/')
             && text.len() <= 4095
             && !hidden_dot
             && !text.chars().any(char::is_control)
-            && Path::new(text).components().all(plain);
-        if good { Ok(Self(text.to_owned())) } else { Err(invalid(text, what)) }
+            && Path::new(text).components().all(is_plain);
+        if is_valid { Ok(Self(text.to_owned())) } else { Err(invalid(text, what)) }
     }
 }
 

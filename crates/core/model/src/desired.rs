@@ -1,8 +1,8 @@
-//! The desired state: the contents of the declarative file, checked.
+//! The desired state: the validated contents of the cluster configuration.
 //!
-//! These types are what the file means, not how it is written (spans, comments and messages are
-//! the `declaration` crate's) and not what runs (that is observed, and lives with its observer).
-//! Values arrive here only through constructors that checked them.
+//! These types hold the meaning of the configuration. Its syntax (spans, comments, diagnostics) belongs to the
+//! `declaration` crate, and the observed state belongs to the component that observes it. Values are created only by
+//! validating constructors.
 
 mod device;
 mod exclusive_things;
@@ -34,33 +34,33 @@ use crate::{AbsolutePath, FailureDomain, GroupName, NodeName, TypeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Everything the declarative file says, in the file's own order.
+/// The complete cluster configuration. Lists keep the order of the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSpec {
-    /// Which set of timers the cluster runs with.
+    /// The timer profile of the cluster.
     #[serde(default)]
     pub profile: Profile,
-    /// What to do with groups whose exclusivity nothing protects.
+    /// The takeover policy for groups whose exclusivity is not otherwise protected.
     #[serde(default)]
     pub stall_policy: StallPolicy,
-    /// For how long hypervisors pause the nodes that are virtual machines at most, in milliseconds, as the
-    /// administrator vouches: a takeover from one waits for so much longer. Without it, no longer than what is
-    /// in flight anyway.
+    /// The longest hypervisor pause of a virtual machine node, in milliseconds, as asserted by the administrator. A
+    /// takeover from such a node waits this much longer. If unset, only the usual allowance for in-flight traffic
+    /// applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assume_pause_below_ms: Option<u64>,
-    /// Nothing is started, stopped or moved; what runs is looked at.
+    /// Maintenance mode: running resources are monitored, but nothing is started, stopped or moved.
     #[serde(default, skip_serializing_if = "placing::is_default")]
     pub maintenance: bool,
-    /// What becomes of groups for which no node is ready.
+    /// The policy for groups for which no node is ready.
     #[serde(default, skip_serializing_if = "placing::is_default")]
     pub when_none_ready: WhenNoneReady,
-    /// Groups of which one at a time may be starting, whatever waits for them.
+    /// Sets of groups of which only one may be starting at a time, regardless of their dependents.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub one_at_a_time: Vec<Vec<GroupName>>,
-    /// What is said of nodes. A node need not be listed to be a member.
+    /// Per-node settings. A node does not have to be listed to be a member.
     #[serde(default)]
     pub nodes: Vec<NodeSpec>,
-    /// The resource types that native plug-ins bring.
+    /// The resource types provided by native plug-ins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub types: Vec<TypeSpec>,
     /// The groups.
@@ -69,10 +69,10 @@ pub struct ClusterSpec {
     /// The recipients of events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notify: Vec<NotifySpec>,
-    /// The checks that every node runs.
+    /// The node checks, which run on every node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<CheckSpec>,
-    /// Where to find them.
+    /// An index of `groups` by name.
     #[serde(skip)]
     pub places: Places,
 }
@@ -88,14 +88,14 @@ impl ClusterSpec {
         (self.notify, self.checks) = Default::default();
     }
 
-    /// The group of this name.
+    /// Looks up a group by name.
     #[must_use]
     pub fn group(&self, name: &GroupName) -> Option<&GroupSpec> {
         self.places.find(&self.groups, name)
     }
 
-    /// Takes out what members that speak only this version of the protocol would drop. The rest means the same to
-    /// every member.
+    /// Removes the settings that members limited to protocol `version` would drop, so that all members interpret the
+    /// configuration identically.
     #[must_use]
     pub fn for_protocol(mut self, version: u32) -> Self {
         if version < 2 {
@@ -109,13 +109,13 @@ impl ClusterSpec {
         self
     }
 
-    /// The library that serves a type; none for what is built in, an agent or a unit.
+    /// The plug-in library that provides a type; `None` for built-in types, OCF agents and systemd units.
     #[must_use]
     pub fn library(&self, kind: &TypeName) -> Option<&AbsolutePath> {
         self.types.iter().find(|registered| registered.name == *kind).map(|registered| &registered.library)
     }
 
-    /// The files of the devices that can switch a node off.
+    /// The configuration files of a node's fence devices.
     #[must_use]
     pub fn fence(&self, node: &NodeName) -> &[AbsolutePath] {
         self.nodes.iter().find(|spec| spec.name == *node).map_or(&[], |spec| &spec.fence)
@@ -128,30 +128,30 @@ impl ClusterSpec {
     }
 }
 
-/// The file's section of one node.
+/// The `[[node]]` section of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
     /// Name of the node.
     pub name: NodeName,
-    /// What it fails together with. Voters are spread over failure domains.
+    /// The node's failure domain. Voters are spread across failure domains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_domain: Option<FailureDomain>,
-    /// What rules may ask of it.
+    /// Attributes that placement rules can test.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// How much of what groups use it has. What is not given here is not limited.
+    /// The capacity available to groups, by kind. Kinds that are not listed are unlimited.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub capacity: BTreeMap<String, u64>,
-    /// The files of the devices that can switch it off, in the order in which they are tried. Since protocol 2.
+    /// The configuration files of the node's fence devices, in the order in which they are tried. Since protocol 2.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fence: Vec<AbsolutePath>,
 }
 
-/// A resource type that a native plug-in brings: registered for as long as the file says so, whatever
-/// becomes of the library.
+/// A resource type provided by a native plug-in. It stays registered as long as the cluster configuration lists it,
+/// regardless of the state of the library.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeSpec {
-    /// Its name: a word, and no built-in type's.
+    /// The type name: a single word that is not the name of a built-in type.
     pub name: TypeName,
     /// The plug-in's library, at the same path on every node.
     pub library: AbsolutePath,

@@ -1,12 +1,11 @@
-//! The words of the cluster.
+//! The core types of the cluster.
 //!
-//! Every other crate speaks in the types of this one: names that were checked once, at the edge
-//! ([`NodeName`], [`GroupName`], …), ids that cannot be confused ([`NodeId`], [`Revision`]), what
-//! the administrator asked for ([`desired`]), and — in [`stored`] alone — everything that is
-//! written to disk or sent between nodes of different versions.
+//! The other crates build on these types: validated names ([`NodeName`], [`GroupName`], …), typed ids ([`NodeId`],
+//! [`Revision`]), the desired state ([`desired`]), and everything that is written to disk or sent between nodes of
+//! different versions (only in [`stored`]).
 //!
-//! What it does not do: it decides nothing, opens nothing, and knows no clock. A value of a type
-//! in here is valid by construction; there is no `validate()` to forget.
+//! This crate makes no decisions, performs no I/O and reads no clock. Values are valid by construction, so there is no
+//! separate validation step.
 //!
 //! Read next: [`stored`], then the header of the `store` crate's `machine`.
 

@@ -1,11 +1,11 @@
-//! A point in time of a machine's CLOCK_BOOTTIME, as a value.
+//! A reading of a machine's CLOCK_BOOTTIME, as a value.
 //!
-//! Moments of two machines have nothing to do with each other. Between machines go only spans of time,
-//! and numbers by which a node finds its own moments again.
+//! Readings from different machines are not comparable. Machines exchange only durations, and sequence numbers by which
+//! a node looks up its own readings.
 
 use std::time::Duration;
 
-/// Time since this machine booted, suspends included. Only differences of it mean anything.
+/// The time since this machine booted, including suspends. Only differences are meaningful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Moment(pub Duration);
 
@@ -16,13 +16,13 @@ impl Moment {
         Self(Duration::from_millis(ms))
     }
 
-    /// How much later this is than `earlier`; zero if it is not later.
+    /// The time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// This moment, later by `by`.
+    /// Adds a duration, saturating on overflow.
     #[must_use]
     pub fn plus(self, by: Duration) -> Self {
         Self(self.0.saturating_add(by))

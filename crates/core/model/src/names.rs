@@ -1,25 +1,24 @@
-//! Names, checked once at the edge.
+//! Names, validated when they are parsed.
 //!
-//! A name that exists is a name that is safe to print, to put into a path component, a
-//! certificate or a DNS label (nodes and clusters), and to compare byte by byte. No name can be
-//! `.` or `..`, hold a slash, a space or a control character, or start with a dash (it would be
-//! taken for an option by a program that is handed it).
+//! A valid name is safe to print, to use in a path component, a certificate or a DNS label (node and cluster names),
+//! and to compare byte by byte. A name cannot be `.` or `..`, contain a slash, a space or a control character, or start
+//! with a dash, which a program would parse as an option.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// The text is not a valid name.
+/// A string that is not a valid name.
 ///
-/// The message is complete: it quotes what was given (cut to 80 characters) and says what is allowed.
+/// The message quotes the input (truncated to 80 characters) and states the rule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{}` is not a {kind}: {rule}", shown(given))]
 pub struct InvalidName {
-    /// What kind of name was expected, e.g. `node name`.
+    /// The kind of name that was expected, such as `node name`.
     pub kind: &'static str,
     /// The text as given.
     pub given: String,
-    /// The rule, in words.
+    /// A description of the rule.
     pub rule: &'static str,
 }
 
@@ -69,7 +68,7 @@ macro_rules! name {
         pub struct $type(String);
 
         impl $type {
-            /// Checks `text`.
+            /// Validates `text`.
             ///
             /// # Errors
             /// [`InvalidName`], which quotes the text and the rule.
@@ -126,7 +125,7 @@ macro_rules! name {
 }
 
 name!(
-    /// The name of a node: a DNS label, because it becomes one in the node's certificate.
+    /// The name of a node. It must be a DNS label because it is used as one in the node's certificate.
     NodeName, "node name", is_label, LABEL_RULE
 );
 name!(
@@ -134,7 +133,7 @@ name!(
     ClusterName, "cluster name", is_label, LABEL_RULE
 );
 name!(
-    /// The name of a failure domain: what fails together, such as a rack, a room, a hypervisor.
+    /// The name of a failure domain: a set of nodes that fail together, such as a rack, a room or a hypervisor.
     FailureDomain, "failure domain", is_word, WORD_RULE
 );
 name!(

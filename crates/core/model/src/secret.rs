@@ -3,21 +3,20 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A private key, a token or a shared key. `Debug` and `Display` show `(secret)`; serialisation
-/// writes it, because it must be stored and sent: so a type that holds one must never be logged
-/// as JSON.
+/// A private key, a token or a shared key. `Debug` and `Display` print `(secret)`. Serialization writes the real value,
+/// because it must be stored and sent, so a type that contains a secret must never be logged as JSON.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Wraps a text.
+    /// Wraps a string.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text. The name is long so that every use is seen in review.
+    /// Returns the secret. The name is explicit so that every use stands out in review.
     #[must_use]
     pub fn expose_secret(&self) -> &str {
         &self.0

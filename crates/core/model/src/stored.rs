@@ -1,28 +1,28 @@
-//! Everything that is written to disk or sent between nodes, and nothing else.
+//! All types that are written to disk or sent between nodes.
 //!
-//! A cluster is upgraded node by node, so a node of version N reads what N−1 wrote and writes
-//! what N−1 reads. The rules:
+//! A cluster is upgraded node by node, so version N must read what version N−1 wrote, and write only what version N−1
+//! can read. The rules:
 //!
-//! * JSON everywhere but in the heartbeat datagram: it describes itself, so a field that one side
-//!   does not know is skipped, and a person can read it with any tool on the worst night.
-//! * Every top-level document says its version ([`Versioned`]); a version that is too new is
-//!   refused by name, never guessed at.
-//! * A new field is optional, with a default that means what its absence meant.
-//! * Older software drops a field that it does not know, and refuses a command, a variant or a rejection that it does not
-//!   know, with everything around it. So nothing new is stored or sent before [`ClusterState::speaks`] permits it.
-//! * `tests/golden/` holds one file per type and version. A test reads each and writes it back.
+//! * Everything except the heartbeat datagram is JSON. It is self-describing, so unknown fields can be skipped, and an
+//!   administrator can inspect it with standard tools.
+//! * Every top-level document carries its version ([`Versioned`]). A version that is too new is rejected with an
+//!   explicit error.
+//! * A new field is optional, and its default preserves the previous behaviour.
+//! * Older software drops unknown fields, and rejects a whole document that contains an unknown command, variant or
+//!   rejection. Nothing new may therefore be stored or sent until [`ClusterState::supports_protocol`] allows it.
+//! * `tests/golden/` has one file per type and version. A test reads each file and writes it back.
 //!
-//! To add something, here a field that version 2 brings:
+//! For example, to add a field in protocol version 2:
 //!
 //! 1. Declare it with `#[serde(default, skip_serializing_if = "…")]`, so that its default is not written at all.
-//! 2. Set it only where `state.speaks(2)`: in `store::machine`, if a command that version 1 has leads to it, else before
-//!    the command is proposed. Until then do what version 1 did. The same goes for a new command, a new message to a
-//!    peer, a new word in the declarative file and a new default.
-//! 3. If [`PROTOCOL`] is released with that version already, raise its `max`, and ask for the new number.
+//! 2. Set it only if `state.supports_protocol(2)`. Check this in `store::machine` if a version 1 command leads to the
+//!    field, and otherwise before the command is proposed. Until then, behave like version 1. The same applies to a new
+//!    command, peer message, configuration keyword or default.
+//! 3. If [`PROTOCOL`] has already been released with that version, raise its `max` and check for the new number.
 //!
-//! The end-to-end test `mixed_versions` compares the databases of released and present daemons in one cluster.
+//! The end-to-end test `mixed_versions` compares the databases of released and current daemons in one cluster.
 //!
-//! The types hold no logic beyond lookups; what they *mean* is decided in `store::machine`.
+//! These types contain no logic beyond lookups. `store::machine` defines their semantics.
 
 mod bundle;
 mod command;

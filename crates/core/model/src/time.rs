@@ -1,8 +1,7 @@
 //! Wall-clock time as a value.
 //!
-//! Shown to people, compared with token expiries, and used for nothing else: no safety rule
-//! depends on a wall clock, which may be a day off or jump (leases use CLOCK_BOOTTIME, and only
-//! differences of it).
+//! Timestamps are only displayed and compared with token expiry times. No safety rule depends on the wall clock, which
+//! may be a day off or jump. Leases use only differences of CLOCK_BOOTTIME.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -19,11 +18,11 @@ pub struct Timestamp {
     unix_ms: u64,
 }
 
-/// 9999-12-31T23:59:59.999Z, the last instant RFC 3339 can write.
+/// 9999-12-31T23:59:59.999Z, the last instant that RFC 3339 can represent.
 const LAST_UNIX_MS: u64 = 253_402_300_799_999;
 
 impl Timestamp {
-    /// From milliseconds since the epoch; later than the year 9999 becomes its last instant.
+    /// Creates a timestamp from milliseconds since the epoch, clamped to the end of the year 9999.
     #[must_use]
     pub fn from_unix_ms(unix_ms: u64) -> Self {
         Self { unix_ms: unix_ms.min(LAST_UNIX_MS) }
@@ -35,14 +34,14 @@ impl Timestamp {
         self.unix_ms
     }
 
-    /// This instant, later by `by`.
+    /// Adds a duration, clamped to the end of the year 9999.
     #[must_use]
     pub fn plus(self, by: Duration) -> Self {
         let ms = u64::try_from(by.as_millis()).unwrap_or(LAST_UNIX_MS);
         Self::from_unix_ms(self.unix_ms.saturating_add(ms))
     }
 
-    /// How much later this is than `earlier`; zero if it is not later.
+    /// The time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.unix_ms.saturating_sub(earlier.unix_ms))
@@ -65,7 +64,7 @@ impl fmt::Debug for Timestamp {
     }
 }
 
-/// A text is not a time.
+/// A string that is not a valid timestamp.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{given}` is not a time: expected RFC 3339 such as 2026-11-22T18:30:00Z, not before 1970")]
 pub struct InvalidTimestamp {
@@ -75,10 +74,10 @@ pub struct InvalidTimestamp {
 impl FromStr for Timestamp {
     type Err = InvalidTimestamp;
     fn from_str(text: &str) -> Result<Self, InvalidTimestamp> {
-        let wrong = || InvalidTimestamp { given: text.chars().take(80).collect() };
-        let parsed = OffsetDateTime::parse(text, &Rfc3339).map_err(|_| wrong())?;
+        let invalid = || InvalidTimestamp { given: text.chars().take(80).collect() };
+        let parsed = OffsetDateTime::parse(text, &Rfc3339).map_err(|_| invalid())?;
         let ms = parsed.unix_timestamp_nanos() / 1_000_000;
-        u64::try_from(ms).map(Self::from_unix_ms).map_err(|_| wrong())
+        u64::try_from(ms).map(Self::from_unix_ms).map_err(|_| invalid())
     }
 }
 

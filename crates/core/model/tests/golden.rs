@@ -1,13 +1,13 @@
-//! Stored types stay readable: one file per type and version in `golden/`.
+//! Compatibility tests for stored types, with one file per type and version in `golden/`.
 //!
-//! Each file holds values of one type, every variant at least once, as this version writes them.
-//! The test reads them, compares, and writes them back byte for byte. `UPDATE_GOLDEN=1` writes the
-//! files anew: right for a new type, and for a new *optional* field. If an existing line has
-//! changed otherwise, older software can no longer read what this one writes: raise the version,
-//! keep the old file (it must stay readable), and say so in CHANGELOG.md.
+//! Each file contains values of one type, with every variant at least once, as this version writes them. The test reads
+//! the values, compares them, and writes them back byte for byte. `UPDATE_GOLDEN=1` regenerates the files, which is
+//! appropriate for a new type or a new *optional* field. Any other change to an existing line means that older software
+//! can no longer read the output: raise the version, keep the old file (it must stay readable), and record the change
+//! in CHANGELOG.md.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
-#![allow(clippy::disallowed_methods, reason = "a test of files reads files")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
+#![allow(clippy::disallowed_methods, reason = "the tests read golden files")]
 
 mod samples;
 
@@ -24,21 +24,21 @@ fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
-/// What the file of this name holds, which is what it should.
-fn golden(name: &str, now: &str) -> String {
+/// Asserts that the golden file `name` has the expected contents, and returns them.
+fn golden(name: &str, current: &str) -> String {
     let path = folder().join(name);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, now).unwrap();
+        std::fs::write(&path, current).unwrap();
     }
-    let there = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let stored = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     assert_eq!(
-        there, now,
-        "{name}: is this still readable for older software? UPDATE_GOLDEN=1 writes it anew"
+        stored, current,
+        "{name}: the format changed; if older software can still read it, regenerate it with UPDATE_GOLDEN=1"
     );
-    there
+    stored
 }
 
-/// Holds the samples of one type against its file.
+/// Checks the samples of one type against its golden file.
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug + Clone>(name: &str, samples: &[T]) {
     let documents: Vec<Versioned<T>> =
         samples.iter().map(|body| Versioned { version: DOCUMENT_VERSION, body: body.clone() }).collect();
@@ -50,7 +50,7 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug + Clone>(name: &str
     assert_eq!(read, documents, "{name}");
     for body in samples {
         assert_eq!(&Versioned::<T>::decode(&Versioned::encode(body)).unwrap(), body, "{name}");
-        // A field that this version does not know yet is skipped.
+        // Unknown fields must be ignored.
         let mut json = serde_json::to_value(body).unwrap();
         if let Some(fields) = json.as_object_mut().filter(|_| is_struct::<T>()) {
             fields.insert("from_the_future".to_owned(), Value::from(1));
@@ -59,14 +59,14 @@ fn check<T: Serialize + DeserializeOwned + PartialEq + Debug + Clone>(name: &str
     }
     for version in (1..=DOCUMENT_VERSION).filter(|version| *version != DOCUMENT_VERSION) {
         let older = std::fs::read_to_string(folder().join(format!("{name}.v{version}.json")));
-        // A type that is younger than that has none.
+        // A type introduced after that version has no file.
         if let Ok(older) = older {
             serde_json::from_str::<Vec<Versioned<T>>>(&older).unwrap();
         }
     }
 }
 
-/// An enum is written as its variant's name, around which nothing can be added.
+/// Whether `T` is a struct. An enum is serialized under its variant name, so no field can be added beside it.
 fn is_struct<T>() -> bool {
     let name = std::any::type_name::<T>();
     ![
@@ -91,7 +91,7 @@ fn is_struct<T>() -> bool {
 
 macro_rules! types {
     ($($name:ident)*) => {
-        /// The types that have a file.
+        /// The types that have a golden file.
         const TYPES: &[&str] = &[$(stringify!($name)),*];
 
         #[test]
@@ -135,7 +135,7 @@ fn kebab(name: &str) -> String {
     out
 }
 
-/// The commands that the first release reads. Any other one would stop its database.
+/// The commands that the first release can read. Any other command would halt its database.
 const FIRST_COMMANDS: [&str; 30] = [
     "form",
     "configure",
@@ -174,14 +174,14 @@ fn a_command_that_the_first_release_cannot_read_says_its_version() {
     for command in <model::stored::Command as samples::Samples>::samples() {
         let json = serde_json::to_value(&command).unwrap();
         let name = json.as_object().and_then(|fields| fields.keys().next()).unwrap().clone();
-        // A field that it would drop, and admit a node with the token.
-        let is_more = json.pointer("/create-token/witness").is_some();
-        let is_first = FIRST_COMMANDS.contains(&name.as_str()) && !is_more;
+        // The first release would drop this field and admit a data node with the token.
+        let has_new_field = json.pointer("/create-token/witness").is_some();
+        let is_first = FIRST_COMMANDS.contains(&name.as_str()) && !has_new_field;
         assert_eq!(command.since_version() == 1, is_first, "{name}");
     }
 }
 
-/// `incarnations.json` in the data directory: the lives that it has had.
+/// `incarnations.json` lists the incarnations that have used a data directory.
 #[test]
 fn the_list_of_lives_is_read_and_written_back() {
     check("incarnations", &[vec![Incarnation([1; 8]), Incarnation([2; 8])]]);
@@ -255,8 +255,8 @@ fn no_stored_type_is_without_a_file() {
             }
         }
     }
-    // The envelope itself is around every file.
+    // The envelope is covered by every file.
     found.remove("Versioned");
     let known: BTreeSet<String> = TYPES.iter().map(|name| (*name).to_owned()).collect();
-    assert_eq!(found, known, "add it to `types!` above, and its samples");
+    assert_eq!(found, known, "add the type to `types!` above, and provide samples for it");
 }

@@ -1,10 +1,10 @@
-//! Disks by the names of `fstab`: `UUID=…`, `LABEL=…`.
+//! Device specifications in `fstab` syntax: `UUID=…`, `LABEL=…`.
 
-/// The path below `/dev/disk` for such a name, as udev makes it.
+/// Returns the udev path under `/dev/disk` for such a specification.
 #[must_use]
 pub fn device_path(text: &str) -> Option<String> {
     let (tag, value) = text.split_once('=')?;
-    let folder = match tag.to_ascii_uppercase().as_str() {
+    let dir = match tag.to_ascii_uppercase().as_str() {
         "UUID" => "by-uuid",
         "LABEL" => "by-label",
         "PARTUUID" => "by-partuuid",
@@ -16,13 +16,13 @@ pub fn device_path(text: &str) -> Option<String> {
     if value.is_empty() {
         return None;
     }
-    // Only those of Linux file systems and partitions are this long, and they have small letters.
+    // Only the UUIDs of Linux file systems and of partitions have this length, and udev writes them in lower case.
     let is_long_uuid = tag.to_ascii_uppercase().ends_with("UUID") && value.len() == 36;
     let value = if is_long_uuid { value.to_ascii_lowercase() } else { value.to_owned() };
-    Some(format!("/dev/disk/{folder}/{}", value.chars().map(encoded).collect::<String>()))
+    Some(format!("/dev/disk/{dir}/{}", value.chars().map(encoded).collect::<String>()))
 }
 
-/// As `blkid_encode_string` of util-linux writes a character.
+/// Escapes a character like `blkid_encode_string` in util-linux.
 fn encoded(c: char) -> String {
     if c.is_ascii_alphanumeric() || !c.is_ascii() || "#+-.:=@_".contains(c) {
         c.to_string()

@@ -1,15 +1,15 @@
-//! Things of which a cluster has one, and which a resource has for itself: addresses and disks. They are known by what they
-//! are, whatever the resource is called that has them.
+//! IP addresses and disks that only one resource in the cluster may use. They are identified by value, independently of
+//! the name of the resource.
 
 use super::{Exclusive, ResourceSpec, Value, device_path};
 use crate::Network;
 use std::fmt;
 use std::net::IpAddr;
 
-/// A thing of which there is one in a cluster.
+/// An address or disk that only one resource in the cluster may use.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExclusiveThing {
-    /// An address of the network.
+    /// An IP address.
     Address(IpAddr),
     /// A disk, by its path.
     Disk(String),
@@ -25,7 +25,7 @@ impl fmt::Display for ExclusiveThing {
 }
 
 impl ResourceSpec {
-    /// The thing that a resource has for itself in the whole cluster, with the parameter that names it.
+    /// The address or disk that the resource claims cluster-wide, with the name of the parameter that specifies it.
     #[must_use]
     pub fn exclusive_thing(&self) -> Option<(&'static str, ExclusiveThing)> {
         let text = |key: &'static str| match self.parameters.get(key) {
@@ -41,7 +41,7 @@ impl ResourceSpec {
             "ocf:heartbeat:Filesystem" => {
                 let is_shared = self.exclusive == Exclusive::None
                     || text("fstype").is_some_and(|kind| SHARED.contains(&kind))
-                    || text("options").is_some_and(|all| all.split(',').any(|one| HARMLESS.contains(&one)));
+                    || text("options").is_some_and(|options| options.split(',').any(|option| HARMLESS.contains(&option)));
                 let disk = text("device").filter(|_| !is_shared).and_then(disk);
                 disk.map(|disk| ("device", disk))
             }
@@ -51,14 +51,14 @@ impl ResourceSpec {
 }
 
 impl ResourceSpec {
-    /// Whether what runs as the one runs as the other: a change of anything else restarts nothing.
+    /// Whether both have the same type and parameters. A change to any other field does not require a restart.
     #[must_use]
     pub fn runs_like(&self, other: &Self) -> bool {
         self.kind == other.kind && self.parameters == other.parameters
     }
 
-    /// Whether two resources are one and the same thing under two names: they have the same disk or address, or the same
-    /// type and parameters. Two of what tolerates a duplicate are never the same.
+    /// Whether two resources are duplicates, regardless of their names: they claim the same disk or address, or have
+    /// the same type and parameters. Resources with `exclusive = "none"` are never duplicates.
     #[must_use]
     pub fn is_same_thing(&self, other: &Self) -> bool {
         if self.exclusive == Exclusive::None || other.exclusive == Exclusive::None {
@@ -66,31 +66,31 @@ impl ResourceSpec {
         }
         let things = (self.exclusive_thing(), other.exclusive_thing());
         match things {
-            (Some((_, one)), Some((_, other))) => one == other,
+            (Some((_, claim)), Some((_, other))) => claim == other,
             (None, None) => self.kind == other.kind && self.parameters == other.parameters,
             _ => false,
         }
     }
 }
 
-/// File systems that several nodes mount at once.
+/// File system types that several nodes can mount at the same time.
 const SHARED: [&str; 12] =
     ["gfs2", "ocfs2", "nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre", "gpfs", "none", "tmpfs"];
 
-/// Options of mounts of which there can be several: they only read, or show a folder once more.
+/// Mount options that make multiple mounts safe: read-only and bind mounts.
 const HARMLESS: [&str; 3] = ["ro", "bind", "rbind"];
 
 fn address(text: &str) -> Option<IpAddr> {
     text.parse().or_else(|_| text.parse::<Network>().map(|network| network.address)).ok()
 }
 
-/// A disk; nothing for a server's export or a folder.
+/// Parses a block device; `None` for a network export or a directory.
 fn disk(text: &str) -> Option<ExclusiveThing> {
     let path = device_path(text).unwrap_or_else(|| text.to_owned());
     path.starts_with("/dev/").then(|| ExclusiveThing::Disk(plain_path(&path)))
 }
 
-/// A path without doubled slashes and one at the end.
+/// Removes repeated and trailing slashes from a path.
 #[must_use]
 pub fn plain_path(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
@@ -109,13 +109,13 @@ mod tests {
             );
             serde_json::from_str(&text).unwrap()
         };
-        let one = resource("a", "ip-address", "gate", "10.0.0.9/24");
-        assert!(one.is_same_thing(&resource("b", "ip-address", "gate", "10.0.0.9/16")));
-        assert!(!one.is_same_thing(&resource("a", "ip-address", "gate", "10.0.0.8/24")));
+        let vip = resource("a", "ip-address", "gate", "10.0.0.9/24");
+        assert!(vip.is_same_thing(&resource("b", "ip-address", "gate", "10.0.0.9/16")));
+        assert!(!vip.is_same_thing(&resource("a", "ip-address", "gate", "10.0.0.8/24")));
         let unit = resource("a", "systemd:nginx", "process", "");
         assert!(unit.is_same_thing(&resource("b", "systemd:nginx", "process", "")));
         assert!(!unit.is_same_thing(&resource("b", "systemd:apache2", "process", "")));
-        assert!(!unit.is_same_thing(&resource("b", "systemd:nginx", "none", "")), "two do no harm");
+        assert!(!unit.is_same_thing(&resource("b", "systemd:nginx", "none", "")), "duplicates are tolerated");
     }
 
     #[test]

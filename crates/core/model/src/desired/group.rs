@@ -1,4 +1,4 @@
-//! Groups and resources, as asked for.
+//! The configuration of groups and resources.
 
 use super::placing::{AnyOf, GroupPolicy, Limit, is_default};
 use crate::{GroupName, NodeName, ResourceName, TypeName};
@@ -6,56 +6,56 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A group: what moves as one.
+/// A group: the resources that fail over together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSpec {
-    /// Its name, unique in the cluster.
+    /// The group name, unique in the cluster.
     pub name: GroupName,
-    /// A line for people.
+    /// A one-line description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// Where it should rather be, best first.
+    /// The preferred nodes, best first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preferred_owners: Vec<NodeName>,
-    /// Where it may be at all; empty means every node.
+    /// The nodes on which the group may run; empty means all nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub possible_owners: Vec<NodeName>,
-    /// Groups it should not share a node with.
+    /// Groups with which it should not share a node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anti_affinity: Vec<GroupName>,
-    /// Whether it returns to a preferred owner that came back.
+    /// When the group returns to a preferred owner that has rejoined.
     #[serde(default, skip_serializing_if = "Failback::is_never")]
     pub failback: Failback,
-    /// What else is said of where it runs.
+    /// The remaining placement and recovery settings.
     #[serde(default, skip_serializing_if = "is_default")]
     pub policy: GroupPolicy,
-    /// Its resources, in the file's order.
+    /// The resources, in the order of the file.
     #[serde(default)]
     pub resources: Vec<ResourceSpec>,
 }
 
 impl GroupSpec {
-    /// Whether some of its copies are primary.
+    /// Whether the group is a clone with primary instances.
     #[must_use]
     pub fn has_primaries(&self) -> bool {
         self.policy.clones.is_some_and(|clones| clones.primaries > 0)
     }
 }
 
-/// When a group returns to a preferred owner that came back.
+/// When a group returns to a preferred owner that has rejoined.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Failback {
-    /// It stays where it is.
+    /// The group stays on its current node.
     #[default]
     Never,
     /// As soon as the preferred owner is ready.
     Immediate,
-    /// Only within these hours of the day (local time), from `first` until before `until`.
+    /// Only between the hours `first` (inclusive) and `until` (exclusive), in local time.
     Window {
-        /// The hour in which it may begin, 0 to 23.
+        /// The first hour of the window, 0 to 23.
         first: u8,
-        /// The hour in which it may no more begin, 0 to 23; smaller than `first` runs over midnight.
+        /// The hour at which the window closes, 0 to 23. If it is less than `first`, the window spans midnight.
         until: u8,
     },
 }
@@ -79,93 +79,93 @@ impl fmt::Display for Failback {
 /// A resource of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceSpec {
-    /// Its name, unique in the group.
+    /// The resource name, unique in the group.
     pub name: ResourceName,
     /// Type of the resource.
     #[serde(rename = "type")]
     pub kind: TypeName,
-    /// Resources of the same group that must be online before it: all of the list, and of each entry
-    /// any one.
+    /// Resources of the same group that must be online first. Every entry is required; within an entry, any one
+    /// alternative is enough.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<AnyOf<ResourceName>>,
-    /// What two running copies would harm, hence what must guard it.
+    /// The protection required against running on two nodes at once.
     pub exclusive: Exclusive,
-    /// What is done with it, and when.
+    /// Recovery and monitoring settings.
     #[serde(default, skip_serializing_if = "is_default")]
     pub policy: ResourcePolicy,
-    /// Parameters of its type.
+    /// The type-specific parameters.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parameters: BTreeMap<String, Value>,
 }
 
-/// What a resource's section says for the planner and for its looks. Spans of time in milliseconds.
+/// The recovery and health check settings of a resource. Durations are in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ResourcePolicy {
-    /// What is done if it fails.
+    /// The action taken when the resource fails.
     #[serde(skip_serializing_if = "is_default")]
     pub on_fail: OnFail,
-    /// The group goes on without it where it cannot be kept running.
+    /// The group continues without the resource if it cannot be kept running.
     #[serde(skip_serializing_if = "is_default")]
     pub optional: bool,
-    /// How often it is restarted where it is; nothing: as its group says.
+    /// The limit on restarts on the same node; `None` uses the group's limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarts: Option<Limit>,
-    /// The cluster looks at it and tells, but does nothing with it.
+    /// The cluster monitors the resource and reports its state, but takes no action on it.
     #[serde(skip_serializing_if = "is_default")]
     pub unmanaged: bool,
-    /// The file gives it an empty `depends_on`: it waits for no disk and no address ([`GroupSpec::implied_order`]).
-    /// Since protocol 2.
+    /// The configuration has an empty `depends_on`, which disables the implied dependencies on disks and addresses
+    /// ([`GroupSpec::implied_order`]). Since protocol 2.
     #[serde(skip_serializing_if = "is_default")]
     pub unordered: bool,
-    /// The file leaves `exclusive` to the type, which asks for [`Exclusive::Process`]. The gate of its processes is enough
-    /// where their node has no storage in common with other machines. Since protocol 2.
+    /// The configuration omits `exclusive`, and the type defaults to [`Exclusive::Process`]. A gate on the resource's
+    /// processes is sufficient if the node shares no storage with other machines. Since protocol 2.
     #[serde(skip_serializing_if = "is_default")]
     pub default_exclusive: bool,
-    /// It can be handed over to another node while it runs.
+    /// The resource supports live migration to another node.
     #[serde(skip_serializing_if = "is_default")]
     pub live_migration: bool,
-    /// Between cheap looks.
+    /// The interval of the quick health check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub looks_alive_ms: Option<u64>,
-    /// Between thorough looks.
+    /// The interval of the thorough health check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is_alive_ms: Option<u64>,
-    /// It must be online within so long.
+    /// The start timeout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub online_within_ms: Option<u64>,
-    /// It must be offline within so long.
+    /// The stop timeout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offline_within_ms: Option<u64>,
 }
 
-/// What is done about a resource that failed.
+/// The action taken when a resource fails.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFail {
-    /// It is restarted where it is, as often as `restarts` lets it; then its group is moved.
+    /// Restart on the same node up to the `restarts` limit, then fail the group over.
     #[default]
     Restart,
-    /// Its group is moved at once.
+    /// Fail the group over immediately.
     Failover,
-    /// Its primary becomes a replica; for what has no role, as `restart`.
+    /// Demote the primary to a replica. Same as `restart` for a resource without roles.
     Demote,
-    /// Nothing: it is taken for running.
+    /// Treat the resource as still running.
     Ignore,
-    /// Its group is stopped, until somebody clears the failure.
+    /// Stop the group until an administrator clears the failure.
     Stop,
-    /// Its group is left as it is, until somebody clears the failure.
+    /// Take no further action on the group until an administrator clears the failure.
     Block,
-    /// Its node is drained: whatever else runs there moves away too.
+    /// Drain the node, which also moves all other groups away.
     Drain,
 }
 
 impl OnFail {
-    /// Every one, for messages.
+    /// All variants, for messages.
     pub const ALL: [Self; 7] =
         [Self::Restart, Self::Failover, Self::Demote, Self::Ignore, Self::Stop, Self::Block, Self::Drain];
 
-    /// Its word in the declarative file.
+    /// The keyword in the cluster configuration.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -180,20 +180,20 @@ impl OnFail {
     }
 }
 
-/// How a resource is kept from being effective on two nodes (design, section 5).
+/// How a resource is prevented from being active on two nodes (design, section 5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Exclusive {
-    /// All its effects outside the node pass the lease gate.
+    /// All of its effects outside the node pass through the lease gate.
     Gate,
-    /// Its processes themselves must have stopped.
+    /// Its processes must have stopped before another node starts it.
     Process,
-    /// It tolerates a duplicate.
+    /// Running on two nodes at once is harmless.
     None,
 }
 
 impl Exclusive {
-    /// Its word in the declarative file.
+    /// The keyword in the cluster configuration.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -203,7 +203,7 @@ impl Exclusive {
         }
     }
 
-    /// What a resource of this type has where the file says nothing (contract, "The declarative file").
+    /// The default for a resource type if the cluster configuration omits `exclusive`.
     #[must_use]
     pub fn default_for(kind: &TypeName) -> Self {
         match kind.as_str() {
@@ -220,11 +220,11 @@ impl Exclusive {
 pub enum Value {
     /// `true` or `false`.
     Flag(bool),
-    /// A whole number.
+    /// An integer.
     Number(i64),
-    /// A text.
+    /// A string.
     Text(String),
-    /// A list of texts.
+    /// A list of strings.
     List(Vec<String>),
 }
 

@@ -1,4 +1,4 @@
-//! Programs that the daemon runs beside the resources: notifications, and checks of nodes. Since protocol 2.
+//! Hooks that the daemon runs in addition to resources: notifications and node checks. Since protocol 2.
 
 use crate::{GroupName, HookName};
 use serde::{Deserialize, Serialize};
@@ -6,43 +6,43 @@ use serde::{Deserialize, Serialize};
 /// A `[[notify]]`: a recipient of events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifySpec {
-    /// Its name.
+    /// The name of the recipient.
     pub name: HookName,
-    /// The way to the recipient.
+    /// The delivery channel.
     pub channel: Channel,
-    /// The lowest level that is sent, as events spell it; none: only `events` are.
+    /// The minimum event level that is sent. If `None`, only the ids in `events` are sent.
     pub level: Option<String>,
-    /// Numbers of events that are sent whatever their level.
+    /// Ids of events that are sent regardless of their level.
     pub events: Vec<u32>,
-    /// If any: only events about these groups are sent.
+    /// If not empty, only events about these groups are sent.
     pub groups: Vec<GroupName>,
 }
 
-/// The way to a recipient.
+/// The delivery channel of a notification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Channel {
     /// A program and its arguments.
     Command(Vec<String>),
-    /// Mail addresses.
+    /// Email addresses.
     Mail(Vec<String>),
-    /// A URL, which may hold a secret.
+    /// A webhook URL, which may contain a secret.
     Webhook(String),
 }
 
-/// A `[[check]]`: a program that every node runs. Its result is an attribute of the node, for rules.
+/// A `[[check]]`: a program that runs on every node. Its result becomes a node attribute that rules can test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckSpec {
-    /// Its name, and that of the attribute.
+    /// The name of the check and of the attribute.
     pub name: HookName,
     /// A program and its arguments.
     pub command: Vec<String>,
-    /// The pause between two runs.
+    /// The delay between two runs, in milliseconds.
     pub interval_ms: u64,
-    /// A run that takes longer has failed.
+    /// The timeout of one run, in milliseconds. A run that times out counts as failed.
     pub timeout_ms: u64,
-    /// Failed runs in a row after which it counts as failed.
+    /// The number of consecutive failures after which the check is failed.
     pub fall: u32,
-    /// Good runs in a row after which it counts as good again.
+    /// The number of consecutive successes after which the check passes again.
     pub rise: u32,
 }

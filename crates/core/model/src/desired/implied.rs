@@ -1,10 +1,10 @@
-//! The order of a group's resources where the file gives none: disks and addresses come before what may use them.
+//! The default start order of a group's resources: disks and addresses start before the resources that may use them.
 
 use super::{GroupSpec, ResourceSpec};
 use crate::ResourceName;
 use std::collections::BTreeSet;
 
-/// Agents that make a disk or a set of disks known to its node. File systems lie on them.
+/// Agents that activate a volume or a set of disks on a node. File systems depend on them.
 const VOLUMES: [&str; 8] = [
     "ocf:heartbeat:LVM",
     "ocf:heartbeat:LVM-activate",
@@ -19,7 +19,7 @@ const VOLUMES: [&str; 8] = [
 /// Agents that mount a file system.
 const FILE_SYSTEMS: [&str; 2] = ["ocf:heartbeat:Filesystem", "physical-disk"];
 
-/// Types that bring an address to its node.
+/// Types that assign an IP address to a node.
 const ADDRESSES: [&str; 8] = [
     "ip-address",
     "ocf:heartbeat:IPaddr",
@@ -31,7 +31,7 @@ const ADDRESSES: [&str; 8] = [
     "ocf:heartbeat:gcp-vpc-move-vip",
 ];
 
-/// A layer that others stand on; lower ones come up first.
+/// The layer of a resource in the implied order. Lower layers start first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Layer {
     Volume,
@@ -52,24 +52,25 @@ impl ResourceSpec {
         }
     }
 
-    /// Whether it makes the data of a disk available on its node.
+    /// Whether the resource is a volume or a file system.
     #[must_use]
     pub fn is_disk(&self) -> bool {
         matches!(self.layer(), Layer::Volume | Layer::FileSystem)
     }
 }
 
-/// The disks and addresses that come before a resource although its `depends_on` does not name them.
+/// The disks and addresses that start before a resource although its `depends_on` does not list them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImpliedOrder<'a> {
-    /// Without these it does not run: it is stopped before them, and started anew after them.
+    /// Hard dependencies: the resource stops before these and is restarted after them.
     pub disks: Vec<&'a ResourceName>,
-    /// It starts after these and is stopped before them. One that is put back restarts nothing.
+    /// Ordering only: the resource starts after these and stops before them. Restoring an address does not restart the
+    /// resource.
     pub addresses: Vec<&'a ResourceName>,
 }
 
 impl ImpliedOrder<'_> {
-    /// Whether there is none.
+    /// Whether there are no implied dependencies.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.disks.is_empty() && self.addresses.is_empty()
@@ -77,43 +78,43 @@ impl ImpliedOrder<'_> {
 }
 
 impl GroupSpec {
-    /// The implied order of a resource. Empty for one with `depends_on`, an empty one included.
+    /// The implied dependencies of a resource. Empty if it has a `depends_on`, even an empty one.
     #[must_use]
     pub fn implied_order(&self, resource: &ResourceSpec) -> ImpliedOrder<'_> {
         let mut implied = ImpliedOrder::default();
-        for one in self.beneath(resource) {
-            if self.may_wait_for(one, &resource.name) {
+        for dependency in self.beneath(resource) {
+            if self.may_wait_for(dependency, &resource.name) {
                 continue;
             }
-            match one.layer() {
-                Layer::Volume | Layer::FileSystem => implied.disks.push(&one.name),
-                Layer::Address | Layer::Service => implied.addresses.push(&one.name),
+            match dependency.layer() {
+                Layer::Volume | Layer::FileSystem => implied.disks.push(&dependency.name),
+                Layer::Address | Layer::Service => implied.addresses.push(&dependency.name),
             }
         }
         implied
     }
 
-    /// The disks and addresses that a resource waits for, unless one of them waits for it.
+    /// The candidates for a resource's implied dependencies, including those that would create a cycle.
     fn beneath(&self, resource: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
         let is_ordered = resource.depends_on.is_empty() && !resource.policy.unordered;
         let layer = resource.layer();
-        self.resources.iter().filter(move |one| is_ordered && comes_before(one.layer(), layer))
+        self.resources.iter().filter(move |candidate| is_ordered && comes_before(candidate.layer(), layer))
     }
 
-    /// Whether a resource waits for another one, directly or through others. Every implied order that there might be
-    /// counts, so no two of them contradict each other.
+    /// Whether `resource` depends on `other`, directly or transitively. All candidate implied dependencies count, so
+    /// that the chosen ones cannot form a cycle.
     fn may_wait_for(&self, resource: &ResourceSpec, other: &ResourceName) -> bool {
         let mut seen = BTreeSet::new();
-        let mut open = vec![resource];
-        while let Some(one) = open.pop() {
-            let named = one.depends_on.iter().flat_map(|any| any.names());
+        let mut pending = vec![resource];
+        while let Some(current) = pending.pop() {
+            let named = current.depends_on.iter().flat_map(|any| any.names());
             let needed = named.filter_map(|name| self.resources.iter().find(|next| next.name == *name));
-            for next in needed.chain(self.beneath(one)) {
+            for next in needed.chain(self.beneath(current)) {
                 if next.name == *other {
                     return true;
                 }
                 if seen.insert(&next.name) {
-                    open.push(next);
+                    pending.push(next);
                 }
             }
         }
@@ -124,7 +125,7 @@ impl GroupSpec {
 fn comes_before(first: Layer, then: Layer) -> bool {
     match then {
         Layer::Service => first != Layer::Service,
-        // A disk needs no address, and an address no disk.
+        // Disks and addresses are independent of each other.
         Layer::FileSystem => first == Layer::Volume,
         Layer::Volume | Layer::Address => false,
     }
@@ -135,14 +136,14 @@ mod tests {
     use super::*;
 
     fn group(resources: &[(&str, &str, &[&str])]) -> GroupSpec {
-        let one = |(name, kind, needs): &(&str, &str, &[&str])| serde_json::json!({"name": name, "type": kind, "exclusive": "none", "depends_on": needs});
-        let resources: Vec<_> = resources.iter().map(one).collect();
+        let to_json = |(name, kind, needs): &(&str, &str, &[&str])| serde_json::json!({"name": name, "type": kind, "exclusive": "none", "depends_on": needs});
+        let resources: Vec<_> = resources.iter().map(to_json).collect();
         serde_json::from_value(serde_json::json!({"name": "g", "resources": resources})).unwrap()
     }
 
     fn implied(group: &GroupSpec, resource: &str) -> String {
-        let one = group.resources.iter().find(|one| one.name.as_str() == resource).unwrap();
-        let order = group.implied_order(one);
+        let spec = group.resources.iter().find(|spec| spec.name.as_str() == resource).unwrap();
+        let order = group.implied_order(spec);
         let words =
             |names: &[&ResourceName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(" ");
         format!("{} | {}", words(&order.disks), words(&order.addresses))
@@ -160,7 +161,7 @@ mod tests {
         assert_eq!(implied(&group, "web"), "data vg | ip");
         assert_eq!(implied(&group, "data"), "vg | ");
         assert_eq!(implied(&group, "ip"), " | ");
-        assert_eq!(implied(&group, "log"), " | ", "the file says what it needs");
+        assert_eq!(implied(&group, "log"), " | ", "an explicit `depends_on` replaces the implied order");
     }
 
     #[test]

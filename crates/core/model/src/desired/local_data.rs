@@ -1,11 +1,11 @@
-//! Databases whose data lies on the own disk of the node on which they run.
+//! Detection of databases that store their data on a node's local disk.
 //!
-//! Another node has an old copy of that data, or none, and would serve it to everybody. So such a database stays with its
-//! data, and only an administrator moves it.
+//! Any other node has stale data or none, and would serve that to clients. Such a database therefore stays with its
+//! data, and only an administrator can move it.
 
 use super::{GroupSpec, ResourceSpec, Value};
 
-/// Agents of databases.
+/// OCF agents that run databases.
 const AGENTS: [&str; 12] = [
     "SAPDatabase",
     "db2",
@@ -21,7 +21,7 @@ const AGENTS: [&str; 12] = [
     "sybaseASE",
 ];
 
-/// Programs and units of databases, by the beginning of their names.
+/// Name prefixes of database programs and systemd units.
 const PROGRAMS: [&str; 25] = [
     "arangod",
     "cassandra",
@@ -51,7 +51,7 @@ const PROGRAMS: [&str; 25] = [
 ];
 
 impl ResourceSpec {
-    /// Whether it keeps data that its clients have written.
+    /// Whether the resource is a known database, and so stores data written by clients.
     #[must_use]
     pub fn is_database(&self) -> bool {
         let is_program = |name: &str| PROGRAMS.iter().any(|program| name.starts_with(program));
@@ -69,14 +69,14 @@ impl ResourceSpec {
 }
 
 impl GroupSpec {
-    /// A database of the group whose data no disk of the group holds, and of which the file does not say `exclusive`: as
-    /// far as the file tells, each node has data of its own.
+    /// Returns a database that has no disk resource in its group and no explicit `exclusive` setting. As far as the
+    /// configuration shows, each node then has its own data.
     #[must_use]
     pub fn local_database(&self) -> Option<&ResourceSpec> {
         if self.policy.clones.is_some() || self.resources.iter().any(ResourceSpec::is_disk) {
             return None;
         }
-        self.resources.iter().find(|one| one.policy.default_exclusive && one.is_database())
+        self.resources.iter().find(|resource| resource.policy.default_exclusive && resource.is_database())
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
     fn database(resources: &str) -> Option<String> {
         let group: GroupSpec =
             serde_json::from_str(&format!(r#"{{"name": "db", "resources": [{resources}]}}"#)).unwrap();
-        group.local_database().map(|one| one.name.to_string())
+        group.local_database().map(|spec| spec.name.to_string())
     }
 
     fn resource(name: &str, kind: &str, more: &str) -> String {
@@ -96,15 +96,15 @@ mod tests {
 
     #[test]
     fn a_database_without_a_disk_in_its_group_has_its_data_on_its_node() {
-        let usual = r#", "policy": {"default_exclusive": true}"#;
+        let default_policy = r#", "policy": {"default_exclusive": true}"#;
         for kind in ["ocf:heartbeat:pgsql", "systemd:postgresql@15-main.service", "systemd:mariadb"] {
-            assert_eq!(database(&resource("data", kind, usual)).as_deref(), Some("data"), "{kind}");
-            assert_eq!(database(&resource("data", kind, "")), None, "the file says `exclusive`");
+            assert_eq!(database(&resource("data", kind, default_policy)).as_deref(), Some("data"), "{kind}");
+            assert_eq!(database(&resource("data", kind, "")), None, "`exclusive` is set explicitly");
         }
         let program = r#", "policy": {"default_exclusive": true}, "parameters": {"command": ["/usr/bin/redis-server"]}"#;
         assert_eq!(database(&resource("cache", "process", program)).as_deref(), Some("cache"));
         let disk = resource("disk", "physical-disk", "");
-        assert_eq!(database(&format!("{disk}, {}", resource("data", "ocf:heartbeat:mysql", usual))), None);
-        assert_eq!(database(&resource("web", "ocf:heartbeat:nginx", usual)), None);
+        assert_eq!(database(&format!("{disk}, {}", resource("data", "ocf:heartbeat:mysql", default_policy))), None);
+        assert_eq!(database(&resource("web", "ocf:heartbeat:nginx", default_policy)), None);
     }
 }

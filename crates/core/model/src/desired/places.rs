@@ -1,22 +1,22 @@
-//! Where each group is in the file's list, so that one of a thousand is found at once.
+//! An index of groups by name, which avoids a linear search in configurations with thousands of groups.
 
 use crate::GroupName;
 use crate::desired::GroupSpec;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// The places of groups by name. It is made when it is first asked for, and is no part of the file: two of them are
-/// always equal, and a copy has none yet.
+/// The positions of groups by name, built on first use. This is a cache and not part of the configuration: all values
+/// compare equal, and a clone starts empty.
 #[derive(Debug, Default)]
 pub struct Places(OnceLock<BTreeMap<GroupName, usize>>);
 
 impl Places {
-    /// The group of this name. The list may have changed since the places were noted.
+    /// Looks up a group by name. Falls back to a linear search, because the list may have changed since it was indexed.
     pub(super) fn find<'a>(&self, groups: &'a [GroupSpec], name: &GroupName) -> Option<&'a GroupSpec> {
-        let note = || groups.iter().enumerate().map(|(place, group)| (group.name.clone(), place)).collect();
-        let place = self.0.get_or_init(note).get(name);
-        let noted = place.and_then(|place| groups.get(*place)).filter(|group| group.name == *name);
-        noted.or_else(|| groups.iter().find(|group| group.name == *name))
+        let build_index = || groups.iter().enumerate().map(|(position, group)| (group.name.clone(), position)).collect();
+        let position = self.0.get_or_init(build_index).get(name);
+        let indexed = position.and_then(|position| groups.get(*position)).filter(|group| group.name == *name);
+        indexed.or_else(|| groups.iter().find(|group| group.name == *name))
     }
 }
 

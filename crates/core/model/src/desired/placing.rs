@@ -1,7 +1,7 @@
-//! Where a group may be, where it should be, and with what: the file's words for the planner.
+//! The placement settings of groups: constraints, preferences and colocation.
 //!
-//! Everything here has a default that means "as if it were not there", so a file says only what it
-//! cares about. What the words do to a placement is the planner's (`docs/policies.md` for people).
+//! Every setting has a neutral default, so a configuration lists only what it needs. The planner implements their
+//! effect on placement, and `docs/policies.md` documents it.
 
 use super::rule::Rule;
 use crate::{GroupName, NodeName};
@@ -10,36 +10,36 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// How much is to be said for a place. Scores are added; the highest sum wins.
+/// A placement preference. Scores are added up, and the node with the highest sum wins.
 pub type Score = i32;
 
-/// No score may be further from nothing than this, so that no sum of them overflows.
+/// The largest absolute value of a score, which keeps sums from overflowing.
 pub const SCORE_MAX: Score = 1_000_000;
 
-/// One of several, or one alone: `"ip"` or `["disk-a", "disk-b"]`. A list of these means all of
-/// them; of each, any one is enough.
+/// A single item or a set of alternatives: `"ip"` or `["disk-a", "disk-b"]`. In a list of these, every entry is
+/// required; within an entry, any one alternative is enough.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum AnyOf<T> {
-    /// A single one.
+    /// A single item.
     One(T),
-    /// Any of these.
+    /// Alternatives, of which any one is enough.
     Any(Vec<T>),
 }
 
 impl<T> AnyOf<T> {
-    /// All that are named.
+    /// All listed items.
     pub fn names(&self) -> &[T] {
         match self {
-            Self::One(one) => std::slice::from_ref(one),
+            Self::One(item) => std::slice::from_ref(item),
             Self::Any(any) => any,
         }
     }
 }
 
 impl<T> From<T> for AnyOf<T> {
-    fn from(one: T) -> Self {
-        Self::One(one)
+    fn from(item: T) -> Self {
+        Self::One(item)
     }
 }
 
@@ -54,15 +54,15 @@ impl<T: fmt::Display> fmt::Display for AnyOf<T> {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Target {
-    /// The group that is named.
+    /// The referenced group.
     pub group: GroupName,
-    /// Only where it is primary.
+    /// Refers only to the primary instance.
     pub primary: bool,
 }
 
-/// A text names neither a group nor its primary.
+/// A string that is neither a group name nor `NAME:primary`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is neither a group's name nor `NAME:primary`")]
+#[error("`{0}` is neither a group name nor `NAME:primary`")]
 pub struct InvalidTarget(String);
 
 impl FromStr for Target {
@@ -96,56 +96,56 @@ impl fmt::Display for Target {
     }
 }
 
-/// What a group's section says for the planner, besides its owners and failback.
+/// The placement and recovery settings of a group, other than its owners and failback.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupPolicy {
-    /// Who chooses first, and who must make room: the higher.
+    /// Groups with a higher priority are placed first and can displace those with a lower one.
     #[serde(skip_serializing_if = "is_default")]
     pub priority: i32,
-    /// What staying is worth, against a better place, where `failback` lets it move at all.
+    /// The score for staying on the current node. It applies only if `failback` allows the group to move.
     #[serde(skip_serializing_if = "is_default")]
     pub stickiness: Score,
-    /// What nodes are worth to it.
+    /// The score of each node.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub scores: BTreeMap<NodeName, Score>,
-    /// What nodes with certain attributes, or certain times, mean for it.
+    /// Rules based on node attributes or the time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<Rule>,
-    /// It runs only where all of these do.
+    /// Mandatory colocation: the group runs only where all of these run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub runs_with: Vec<Target>,
-    /// It never runs where one of these does.
+    /// Mandatory anti-colocation: the group never runs where one of these runs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub never_with: Vec<Target>,
-    /// What it is worth to run where these do; below zero: to run elsewhere.
+    /// The score for running where these run. A negative score prefers other nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub near: BTreeMap<Target, Score>,
-    /// What counts as the same place, for groups that are kept apart and for the copies of one.
+    /// The scope of separation, both between groups and between the instances of a clone.
     #[serde(skip_serializing_if = "is_default")]
     pub apart_by: Place,
-    /// It is online only while these are.
+    /// Dependencies: the group is online only while these are.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub start_after: Vec<AnyOf<Target>>,
-    /// Where both have to start at the same time, these start first.
+    /// Optional ordering: these start first if both have to start at the same time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prefer_after: Vec<GroupName>,
-    /// What it takes of a node's capacity, in the units in which `[[node]]` gives it.
+    /// The node capacity that the group uses, in the units of `[[node]]`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub uses: BTreeMap<String, u64>,
-    /// The cluster looks at it and tells, but does nothing with it.
+    /// The cluster monitors the group and reports its state, but takes no action on it.
     #[serde(skip_serializing_if = "is_default")]
     pub unmanaged: bool,
-    /// How often its resources are restarted where they are; a resource may say otherwise.
+    /// The limit on restarts of its resources on the same node. A resource can override it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarts: Option<Limit>,
-    /// How often it is moved for failures before the cluster gives it up.
+    /// The limit on failovers, after which automatic recovery stops.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failovers: Option<Limit>,
-    /// What is done if it is found online on two nodes.
+    /// The action taken if the group is found online on two nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub found_twice: FoundTwice,
-    /// It runs on several nodes.
+    /// Makes the group a clone, which runs on several nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clones: Option<Clones>,
 }
@@ -154,30 +154,30 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// What counts as the same place.
+/// The scope within which groups or instances count as colocated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Place {
     /// The same node.
     #[default]
     Node,
-    /// The same failure domain. A node without one is one of its own.
+    /// The same failure domain. A node without one forms its own.
     FailureDomain,
 }
 
-/// A number of failures that is put up with in a span of time: `"3 in 15m"`, or `"never"`.
+/// The number of failures tolerated within a time window: `"3 in 15m"` or `"never"`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Limit {
-    /// So many are put up with.
+    /// The number of failures tolerated.
     pub max: u32,
-    /// Those before the last so many milliseconds are forgotten.
+    /// The window in milliseconds. Older failures do not count.
     pub within_ms: u64,
 }
 
-/// A text is not a number of failures in a span of time.
+/// A string that is not a valid failure limit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no limit: expected a number and a time, such as `3 in 15m`, or `never`")]
+#[error("`{0}` is not a valid limit: expected a count and a duration, such as `3 in 15m`, or `never`")]
 pub struct InvalidLimit(String);
 
 impl FromStr for Limit {
@@ -222,37 +222,37 @@ impl From<Limit> for String {
     }
 }
 
-/// What is done with a group that is found online on more nodes than it may be.
+/// The action taken when a group is found online on more nodes than allowed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FoundTwice {
-    /// As [`Self::StopAll`] where more than one of the nodes has a disk of it, else as [`Self::KeepOwner`].
+    /// [`Self::StopAll`] if more than one of the nodes has one of the group's disks, otherwise [`Self::KeepOwner`].
     #[default]
     ByResources,
-    /// It is stopped everywhere and started once: nobody knows which of them is sound.
+    /// Stop the group everywhere and start it once, because it is unknown which instance is intact.
     StopAll,
-    /// It is left where its owner has it, and stopped elsewhere.
+    /// Keep the group on its owner and stop it elsewhere.
     KeepOwner,
-    /// It is left alone, and an alarm is raised.
+    /// Take no action and raise an alarm.
     Block,
 }
 
-/// A group that runs on several nodes at once.
+/// The settings of a clone: a group that runs on several nodes at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clones {
-    /// On so many nodes at most; nothing: on every node where it may be.
+    /// The maximum number of instances; `None` runs one on every eligible node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<u32>,
-    /// Whoever needs this group is content with so many.
+    /// The number of instances that dependent groups require.
     #[serde(default = "one")]
     pub min: u32,
-    /// Whoever needs this group, and is a clone too, needs only the copy on its own node.
+    /// A dependent clone requires only the instance on its own node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub interleave: bool,
-    /// Copies start and stop one after the other.
+    /// Instances start and stop sequentially.
     #[serde(default, skip_serializing_if = "is_default")]
     pub one_by_one: bool,
-    /// So many of them are primary; nothing: they are all alike.
+    /// The number of primary instances; 0 if the instances have no roles.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primaries: u32,
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A set of timers derived from one figure (design note 2). The values live in the `membership` crate.
+/// A set of timers derived from one base value (design note 2). The `membership` crate defines the values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Profile {
@@ -22,7 +22,7 @@ impl Profile {
     /// Every profile, for messages and completion.
     pub const ALL: [Self; 3] = [Self::Default, Self::Fast, Self::Patient];
 
-    /// Its name in the declarative file.
+    /// The name in the cluster configuration.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -39,23 +39,23 @@ impl fmt::Display for Profile {
     }
 }
 
-/// What becomes of a group when no node is ready for it: on each, something that it stands on is not what was
-/// validated.
+/// The policy for a group for which no node is ready, because on every node a component that it depends on differs from
+/// the baseline.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WhenNoneReady {
-    /// It is tried where least is wrong.
+    /// Start the group on the node with the least serious differences.
     #[default]
     BestEffort,
-    /// It stays offline.
+    /// Keep the group offline.
     Stay,
 }
 
 impl WhenNoneReady {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 2] = [Self::BestEffort, Self::Stay];
 
-    /// Its word in the file.
+    /// The keyword in the cluster configuration.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -65,15 +65,14 @@ impl WhenNoneReady {
     }
 }
 
-/// What may be assumed of a node that has stalled, for groups that nothing else protects
-/// (design, section 5).
+/// The assumption about stalled nodes, for groups that have no other protection (design, section 5).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum StallPolicy {
-    /// Nothing is assumed: no automatic takeover of such groups.
+    /// No assumption: such groups are not taken over automatically.
     #[default]
     Strict,
-    /// The administrator vouches that no node stalls for longer than this and goes on.
+    /// The administrator asserts that no node resumes after a stall longer than this.
     AssumeBelow(Duration),
 }
 
@@ -89,7 +88,7 @@ impl fmt::Display for StallPolicy {
     }
 }
 
-/// A text is not a stall policy.
+/// A string that is not a valid stall policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a stall policy: expected `strict` or `assume_below 10s` (1ms to 1h, in ms, s or m)")]
 pub struct InvalidStallPolicy(String);
@@ -97,14 +96,14 @@ pub struct InvalidStallPolicy(String);
 impl FromStr for StallPolicy {
     type Err = InvalidStallPolicy;
     fn from_str(text: &str) -> Result<Self, InvalidStallPolicy> {
-        let wrong = || InvalidStallPolicy(text.chars().take(80).collect());
+        let invalid = || InvalidStallPolicy(text.chars().take(80).collect());
         if text == "strict" {
             return Ok(Self::Strict);
         }
-        let limit = text.strip_prefix("assume_below ").ok_or_else(wrong)?;
-        let limit = parse_duration(limit).ok_or_else(wrong)?;
+        let limit = text.strip_prefix("assume_below ").ok_or_else(invalid)?;
+        let limit = parse_duration(limit).ok_or_else(invalid)?;
         if limit < Duration::from_millis(1) || limit > Duration::from_secs(3600) {
-            return Err(wrong());
+            return Err(invalid());
         }
         Ok(Self::AssumeBelow(limit))
     }
@@ -123,7 +122,7 @@ impl From<StallPolicy> for String {
     }
 }
 
-/// Reads `250ms`, `10s`, `15m`, `2h` or `7d`: a whole number and its unit, nothing else.
+/// Parses an integer with a unit, such as `250ms`, `10s`, `15m`, `2h` or `7d`. No other form is accepted.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();

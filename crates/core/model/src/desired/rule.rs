@@ -1,4 +1,4 @@
-//! Rules: what a node's attributes, or the calendar, mean for where a group may be.
+//! Placement rules based on node attributes and the time.
 
 use super::placing::{Score, is_default};
 use serde::{Deserialize, Serialize};
@@ -6,68 +6,67 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// What holds for a group on nodes, and at times, that a rule describes. A rule that describes
-/// nothing describes everything.
+/// An effect that applies to a group on matching nodes and at matching times. A rule without conditions always matches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// Attributes that the node must have, all of them.
+    /// Conditions on node attributes, all of which must match.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node: BTreeMap<String, Condition>,
-    /// When it holds.
+    /// The times at which the rule applies.
     #[serde(default, skip_serializing_if = "is_default")]
     pub when: When,
-    /// It speaks of the group's primary alone.
+    /// The rule applies only to the group's primary.
     #[serde(default, skip_serializing_if = "is_default")]
     pub primary: bool,
-    /// What holds there and then.
+    /// The effect if the rule matches.
     pub then: Effect,
 }
 
-/// What a rule does.
+/// The effect of a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
-    /// The place is worth so much more, or less.
+    /// Adds this score, which may be negative, to matching nodes.
     Score(Score),
-    /// The group is not there.
+    /// The group must not run on matching nodes.
     Never,
-    /// The group is nowhere else.
+    /// The group may run only on matching nodes.
     Only,
 }
 
-/// What an attribute must be: `"a"`, `"!= a"`, `">= 64"`, `"< 10"`, `"set"` or `"not set"`.
+/// A condition on an attribute: `"a"`, `"!= a"`, `">= 64"`, `"< 10"`, `"set"` or `"not set"`.
 ///
-/// The four that compare sizes compare whole numbers, and never hold for what is none.
+/// The four ordering comparisons work on integers and never match any other value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Condition {
-    /// It is this.
+    /// Equal to the value.
     Is(String),
-    /// It is not this, or not set.
+    /// Not equal to the value, or not set.
     IsNot(String),
-    /// It is less.
+    /// Less than the value.
     Below(i64),
-    /// It is less or the same.
+    /// Less than or equal to the value.
     AtMost(i64),
-    /// It is more or the same.
+    /// Greater than or equal to the value.
     AtLeast(i64),
-    /// It is more.
+    /// Greater than the value.
     Above(i64),
-    /// It is set to anything.
+    /// Set to any value.
     Set,
-    /// It is not set.
+    /// Not set.
     NotSet,
 }
 
-/// A text is not a condition.
+/// A string that is not a valid condition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no condition: expected a value, `!= VALUE`, `< 8`, `<= 8`, `> 8`, `>= 8`, `set` or `not set`"
+    "`{0}` is not a valid condition: expected a value, `!= VALUE`, `< 8`, `<= 8`, `> 8`, `>= 8`, `set` or `not set`"
 )]
 pub struct InvalidCondition(String);
 
 impl Condition {
-    /// Whether it holds for an attribute of this value.
+    /// Whether an attribute value satisfies the condition. `None` means that the attribute is not set.
     #[must_use]
     pub fn holds(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|value| value.parse::<i64>().ok());
@@ -87,10 +86,10 @@ impl Condition {
 impl FromStr for Condition {
     type Err = InvalidCondition;
     fn from_str(text: &str) -> Result<Self, InvalidCondition> {
-        let wrong = || InvalidCondition(text.chars().take(80).collect());
-        let number = |text: &str| text.trim().parse::<i64>().map_err(|_| wrong());
+        let invalid = || InvalidCondition(text.chars().take(80).collect());
+        let number = |text: &str| text.trim().parse::<i64>().map_err(|_| invalid());
         Ok(match text.trim() {
-            "" => return Err(wrong()),
+            "" => return Err(invalid()),
             "set" => Self::Set,
             "not set" => Self::NotSet,
             other => match other.as_bytes() {
@@ -101,7 +100,7 @@ impl FromStr for Condition {
                 [b'>', b'=', ..] => Self::AtLeast(number(&other[2..])?),
                 [b'<', ..] => Self::Below(number(&other[1..])?),
                 [b'>', ..] => Self::Above(number(&other[1..])?),
-                [b'!' | b'=', ..] => return Err(wrong()),
+                [b'!' | b'=', ..] => return Err(invalid()),
                 _ => Self::Is(other.to_owned()),
             },
         })
@@ -136,21 +135,20 @@ impl From<Condition> for String {
     }
 }
 
-/// Times, in the cluster's local time. What is not given does not matter.
+/// A time window in the cluster's local time. Unset fields match any time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct When {
-    /// Hours of the day: from the first until before the second. A first that is greater runs over
-    /// midnight.
+    /// The start hour (inclusive) and end hour (exclusive). If the start is greater, the window spans midnight.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hours: Option<(u8, u8)>,
     /// Days of the week.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub days: Vec<Day>,
-    /// From this date on, as year, month and day.
+    /// The first date, inclusive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<Date>,
-    /// Until the end of this date.
+    /// The last date, inclusive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Date>,
 }
@@ -173,7 +171,7 @@ impl Day {
     /// Every day, beginning with Monday.
     pub const ALL: [Self; 7] = [Self::Mon, Self::Tue, Self::Wed, Self::Thu, Self::Fri, Self::Sat, Self::Sun];
 
-    /// Its word in the declarative file.
+    /// The keyword in the cluster configuration.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         ["mon", "tue", "wed", "thu", "fri", "sat", "sun"][self as usize]
@@ -192,9 +190,9 @@ pub struct Date {
     pub day: u8,
 }
 
-/// A text is not a date.
+/// A string that is not a valid date.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no date: expected one such as `2026-12-24`")]
+#[error("`{0}` is not a valid date: expected YYYY-MM-DD, such as `2026-12-24`")]
 pub struct InvalidDate(String);
 
 impl FromStr for Date {

@@ -161,7 +161,7 @@ impl ClusterSpec {
     /// The resources with an [`UnsafeGate`].
     pub fn unsafe_gates(&self) -> impl Iterator<Item = (&GroupSpec, &ResourceSpec, UnsafeGate)> {
         let resources =
-            self.groups.iter().flat_map(|group| group.resources.iter().map(move |one| (group, one)));
+            self.groups.iter().flat_map(|group| group.resources.iter().map(move |resource| (group, resource)));
         resources.filter_map(|(group, resource)| Some((group, resource, resource.unsafe_gate()?)))
     }
 }

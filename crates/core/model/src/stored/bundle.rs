@@ -1,7 +1,7 @@
-//! Bundles: new files and packages for all nodes, as somebody has signed them ("service pack", "option pack").
+//! Bundles: signed sets of new files and packages for all nodes ("service pack", "option pack").
 //!
-//! A [`Bundle`] says everything that a bundle brings; the bytes themselves come behind it, each under its hash. Like a
-//! baseline it is kept as the text that was signed ([`SignedBundle`]).
+//! A [`Bundle`] is the manifest. The contents follow it, each addressed by its hash. Like a baseline, the manifest is
+//! stored as the exact text that was signed ([`SignedBundle`]).
 
 use super::{
     BaselineSignature, BundledPackage, Content, Floor, OrderRule, PackageVersion, UnreadableDocument,
@@ -11,104 +11,105 @@ use crate::{AbsolutePath, BaselineGeneration, ClusterId, ContentHash, Timestamp}
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a bundle brings.
+/// The manifest of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bundle {
-    /// Its name, such as `service-pack`.
+    /// The bundle name, such as `service-pack`.
     pub name: String,
-    /// Its version. An older one, or the same again, is not installed over it.
+    /// The bundle version. Only a newer version can be installed over it.
     pub version: String,
-    /// For which cluster; nothing: for any.
+    /// The target cluster; `None` for any cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
-    /// From which baseline on it fits; 0: over any.
+    /// The minimum baseline generation; 0 for any.
     #[serde(default)]
     pub requires: BaselineGeneration,
-    /// When it was made.
+    /// The creation time.
     pub made: Timestamp,
-    /// What it is for, in words.
+    /// A description of the bundle's purpose.
     pub reason: String,
-    /// Files, by where they belong.
+    /// The files, by destination path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<AbsolutePath, BundledFile>,
     /// Packages, in the order in which they are installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub packages: Vec<BundledArchive>,
-    /// The oldest versions of packages that are fit for use from now on.
+    /// The minimum package versions that apply once the bundle is installed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub floors: BTreeMap<String, Floor>,
-    /// Which bundles and packages are to be installed in which order from now on.
+    /// The installation order rules that apply once the bundle is installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub order: Vec<OrderRule>,
-    /// Files and packages that it brings older than they are, on purpose.
+    /// The files and packages that the bundle downgrades intentionally.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lowers: BTreeSet<String>,
 }
 
-/// A file or link that a bundle brings.
+/// A file or symbolic link in a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BundledFile {
     /// Content of the file.
     #[serde(flatten)]
     pub content: Content,
-    /// So many bytes; of a link 0.
+    /// The size in bytes; 0 for a link.
     #[serde(default)]
     pub size: u64,
-    /// Permissions, as in chmod(1); of a link 0.
+    /// The permission bits, as in chmod(1); 0 for a link.
     pub mode: u32,
-    /// Its owner.
+    /// The user id of the owner.
     #[serde(default)]
     pub uid: u32,
-    /// Its group.
+    /// The group id.
     #[serde(default)]
     pub gid: u32,
 }
 
-/// The file of a package that a bundle brings.
+/// A package file in a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BundledArchive {
-    /// Which package, and the hash of the file.
+    /// The package and the hash of its file.
     #[serde(flatten)]
     pub package: BundledPackage,
-    /// So many bytes.
+    /// The size in bytes.
     pub size: u64,
 }
 
-/// The text of a bundle, and who stands for it.
+/// The text of a bundle manifest with its signatures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedBundle {
     /// A [`Versioned`] [`Bundle`].
     pub text: String,
-    /// One of each signer.
+    /// One signature per signer.
     pub signatures: Vec<BaselineSignature>,
 }
 
 impl SignedBundle {
-    /// Reads the text. Whether the signatures are good is another question.
+    /// Parses the text without verifying the signatures.
     ///
     /// # Errors
-    /// [`UnreadableDocument`]: it is of a newer version, or no bundle.
+    /// [`DocumentError`] if the text has a newer version or is not a bundle manifest.
     pub fn bundle(&self) -> Result<Bundle, UnreadableDocument> {
         Versioned::decode(self.text.as_bytes())
     }
 }
 
 impl Bundle {
-    /// The bytes that come with it, in this order, each once: packages first, then files by their paths.
+    /// The hashes and sizes of the bundle's contents in archive order, without duplicates: packages first, then files
+    /// by path.
     #[must_use]
     pub fn blobs(&self) -> Vec<(ContentHash, u64)> {
-        let of_packages = self.packages.iter().map(|it| (it.package.blake3, it.size));
-        let of_files = self.files.values().filter_map(|file| match file.content {
+        let package_blobs = self.packages.iter().map(|archive| (archive.package.blake3, archive.size));
+        let file_blobs = self.files.values().filter_map(|file| match file.content {
             Content::Blake3(hash) => Some((hash, file.size)),
             Content::Link(_) => None,
         });
         let mut seen = BTreeSet::new();
-        of_packages.chain(of_files).filter(|(hash, _)| seen.insert(*hash)).collect()
+        package_blobs.chain(file_blobs).filter(|(hash, _)| seen.insert(*hash)).collect()
     }
 }
 
 impl BundledPackage {
-    /// The package without its file.
+    /// The name, version and scheme of the package, without its hash.
     #[must_use]
     pub fn package_version(&self) -> PackageVersion {
         PackageVersion { name: self.name.clone(), version: self.version.clone(), scheme: self.scheme }

@@ -1,7 +1,7 @@
-//! Components: the files that resources stand on, as they were validated.
+//! Components (the files that resources depend on) and their validated baselines.
 //!
-//! A [`Baseline`] is a text that was signed, and is kept as that text ([`SignedBaseline`]): a signature speaks of
-//! bytes, and a document that was read and written again might be others.
+//! A [`Baseline`] is stored as the exact text that was signed ([`SignedBaseline`]), because a signature covers bytes,
+//! and parsing and serializing a document again could change them.
 
 use super::UnreadableDocument;
 use super::Versioned;
@@ -9,43 +9,43 @@ use crate::{AbsolutePath, BaselineGeneration, ClusterId, ContentHash, NodeName, 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A set of components that was validated: what nodes are measured by.
+/// A validated set of components, against which nodes are compared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Baseline {
     /// The cluster that the baseline belongs to.
     pub cluster: ClusterId,
-    /// Its number.
+    /// The generation of the baseline.
     pub generation: BaselineGeneration,
-    /// When it was made.
+    /// The creation time.
     pub made: Timestamp,
-    /// Who made it.
+    /// The actor that created the baseline.
     pub by: String,
-    /// How it came about.
+    /// How the baseline was created.
     pub origin: BaselineOrigin,
-    /// Why, in words; always there where something was lowered or waived.
+    /// The reason for the change. Always present after a downgrade or a waiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Until when what was lowered may stay so; after that there is an alarm.
+    /// The time until which a downgrade is accepted. After that, an alarm is raised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
     /// The files.
     pub components: BTreeMap<AbsolutePath, Component>,
-    /// Who stands on which of them: by resource type, or by type and program where each resource of the type has
-    /// its own.
+    /// The dependencies on these files, by resource type, or by type and program if each resource of the type runs its
+    /// own program.
     pub subjects: BTreeMap<String, Subject>,
-    /// What these files held in other generations, so that it can be recognised.
+    /// The contents of these files in other generations, so that they can be recognised.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub known: BTreeMap<AbsolutePath, Vec<KnownContent>>,
-    /// The oldest versions of packages that are fit for use at all.
+    /// The minimum acceptable package versions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub floors: BTreeMap<String, Floor>,
-    /// Which packages have to be installed in which order.
+    /// The required installation order of packages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub order: Vec<OrderRule>,
-    /// Differences that are put up with for a while.
+    /// Differences that are temporarily accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waivers: Vec<Waiver>,
-    /// The bundles that were installed, each with its version: an older one is not installed over it.
+    /// The versions of the installed bundles, by name. An older version cannot be installed over them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub bundles: BTreeMap<String, String>,
 }
@@ -53,13 +53,13 @@ pub struct Baseline {
 /// The files that resources of one kind depend on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subject {
-    /// The files, each of them a component.
+    /// The files, each of which is a component.
     pub files: BTreeSet<AbsolutePath>,
-    /// Those that not every node had when they were validated: agents use what there is.
+    /// The files that were missing on some nodes at validation time. Agents use whichever are present.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub optional: BTreeSet<AbsolutePath>,
-    /// What was wrong with how they fit each other when they were validated, in words: it did no harm then, so it
-    /// is no reason for anything now.
+    /// Descriptions of the incompatibilities between the files at validation time. They were harmless then, so they are
+    /// ignored now.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub problems: BTreeSet<String>,
 }
@@ -68,48 +68,48 @@ pub struct Subject {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BaselineOrigin {
-    /// From what was found on these nodes.
+    /// Captured from the files on these nodes.
     Capture {
         /// The nodes that it was captured from.
         nodes: Vec<NodeName>,
     },
-    /// The components are those of an earlier one.
+    /// The components are those of an earlier baseline.
     Rollback {
         /// The generation that it returns to.
         to: BaselineGeneration,
     },
-    /// The components are those of the one before; its rules or waivers are others.
+    /// Only the rules or waivers differ from the previous baseline.
     Rules,
-    /// The components are those of the one before, with what a bundle brings.
+    /// The previous baseline with the contents of a bundle applied.
     Bundle {
-        /// Its name.
+        /// The bundle name.
         name: String,
-        /// Its version.
+        /// The bundle version.
         version: String,
     },
 }
 
-/// A file, or a link.
+/// A file or symbolic link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Component {
     /// Content of the file.
     #[serde(flatten)]
     pub content: Content,
-    /// Permissions, as in chmod(1); of a link always 0.
+    /// The permission bits, as in chmod(1); always 0 for a link.
     pub mode: u32,
-    /// Its owner.
+    /// The user id of the owner.
     #[serde(default, skip_serializing_if = "is_default")]
     pub uid: u32,
-    /// Its group.
+    /// The group id.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gid: u32,
-    /// To which package it belongs.
+    /// The package that owns the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub package: Option<PackageVersion>,
-    /// The symbol versions that a library defines, in its own order.
+    /// The symbol versions that a library defines, in file order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defines: Vec<String>,
-    /// The symbols that a library defines, each as a number made of its name and version.
+    /// The symbols that a library defines, each as a hash of its name and version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub symbols: Option<SymbolSet>,
 }
@@ -118,35 +118,35 @@ pub struct Component {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Content {
-    /// A file of that content.
+    /// A regular file with this hash.
     Blake3(ContentHash),
-    /// A link to there, as it is written.
+    /// A symbolic link with this unresolved target.
     Link(String),
 }
 
-/// A package in a version.
+/// A specific version of a package.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PackageVersion {
-    /// Its name.
+    /// The package name.
     pub name: String,
-    /// Its version, as its makers write it.
+    /// The version string of the package.
     pub version: String,
-    /// By whose rules versions of it are ordered.
+    /// The version ordering scheme.
     pub scheme: PackageScheme,
 }
 
-/// A kind of packages.
+/// A package format, which determines how versions are ordered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PackageScheme {
-    /// Debian's.
+    /// Debian packages.
     Dpkg,
-    /// RPM's.
+    /// RPM packages.
     Rpm,
 }
 
-/// Base64 of numbers of four bytes each, the least significant first, in ascending order: the first bytes of the
-/// BLAKE3 of each symbol.
+/// The base64 encoding of a sorted list of little-endian 32-bit integers. Each is the first four bytes of the BLAKE3
+/// hash of a symbol.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SymbolSet(pub String);
@@ -154,7 +154,7 @@ pub struct SymbolSet(pub String);
 /// The content of a file in another generation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownContent {
-    /// The last generation in which it held that.
+    /// The last generation in which the file had this content.
     pub generation: BaselineGeneration,
     /// The former content.
     #[serde(flatten)]
@@ -164,65 +164,64 @@ pub struct KnownContent {
     pub package: Option<PackageVersion>,
 }
 
-/// The oldest version of a package that is fit for use.
+/// The minimum acceptable version of a package.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Floor {
     /// The version.
     pub version: String,
-    /// By whose rules.
+    /// The version ordering scheme.
     pub scheme: PackageScheme,
     /// The reason for the floor.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }
 
-/// One package is to be installed before another one: what the second brings must not be overwritten by what the
-/// first brings.
+/// Requires one package to be installed before another, so that the first does not overwrite the files of the second.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OrderRule {
-    /// This one first (an option pack).
+    /// The package to install first (an option pack).
     pub first: String,
-    /// Then this one (a service pack).
+    /// The package to install afterwards (a service pack).
     pub then: String,
 }
 
-/// A difference that is put up with for a while.
+/// A temporarily accepted difference from the baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waiver {
     /// The file that the waiver is for.
     pub path: AbsolutePath,
-    /// What it may hold instead; nothing: whatever it holds, and also if it is not there.
+    /// The accepted content; `None` accepts any content, and also a missing file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<Content>,
-    /// On which node; nothing: on all.
+    /// The node; `None` for all nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
-    /// When the waiver ends.
+    /// The expiry time.
     pub until: Timestamp,
     /// The reason for the waiver.
     pub reason: String,
 }
 
-/// The text of a baseline, and who stands for it.
+/// The text of a baseline with its signatures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedBaseline {
     /// A [`Versioned`] [`Baseline`].
     pub text: String,
-    /// One of each signer.
+    /// One signature per signer.
     pub signatures: Vec<BaselineSignature>,
 }
 
 impl SignedBaseline {
-    /// Reads the text. Whether the signatures are good is another question.
+    /// Parses the text without verifying the signatures.
     ///
     /// # Errors
-    /// [`UnreadableDocument`]: it is of a newer version, or no baseline.
+    /// [`DocumentError`] if the text has a newer version or is not a baseline.
     pub fn baseline(&self) -> Result<Baseline, UnreadableDocument> {
         Versioned::decode(self.text.as_bytes())
     }
 }
 
-/// A signature under a baseline.
+/// A signature on a baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BaselineSignature {
     /// Name of the signer.
@@ -231,19 +230,19 @@ pub struct BaselineSignature {
     pub signature: String,
 }
 
-/// Somebody who may sign baselines.
+/// An authorized baseline signer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignerRecord {
     /// Ed25519 (RFC 8032), base64.
     pub public_key: String,
-    /// The other half, where the cluster itself signs: its seed, base64.
+    /// The private key seed in base64, if the cluster itself signs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private_key: Option<Secret>,
-    /// When it was enrolled.
+    /// The time when the signer was added.
     pub added: Timestamp,
-    /// Who enrolled the signer.
+    /// The actor that added the signer.
     pub by: String,
-    /// From when on its signatures are refused under new baselines.
+    /// The time after which its signatures on new baselines are rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Timestamp>,
 }
@@ -251,22 +250,22 @@ pub struct SignerRecord {
 /// The result of a node's comparison of its components with the baseline.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadinessRecord {
-    /// Against which one; nothing: it had none.
+    /// The generation compared against; `None` if the node had no baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<BaselineGeneration>,
-    /// One hash over all of them as they are on the node: equal where nothing differs.
+    /// A combined hash of all components on the node. Nodes with identical components have the same hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<ContentHash>,
-    /// What differs, the worst first; a bounded number of them.
+    /// A bounded list of differences, most serious first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<FindingRecord>,
-    /// How many there are in all.
+    /// The total number of differences.
     #[serde(default, skip_serializing_if = "is_default")]
     pub count: u64,
-    /// The resources that are not as ready as others, as `GROUP/RESOURCE`.
+    /// The resources for which the node is not fully ready, as `GROUP/RESOURCE`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, ReadinessVerdict>,
-    /// It joined with other components than the baseline has, and runs nothing until they are the same.
+    /// The node joined with components that differ from the baseline, and runs nothing until they match.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: bool,
 }
@@ -276,50 +275,50 @@ pub struct ReadinessRecord {
 pub struct ReadinessVerdict {
     /// How ready the node is.
     pub degree: ReadinessDegree,
-    /// Why, in a sentence.
+    /// A one-sentence reason.
     pub reason: String,
 }
 
-/// Degrees of readiness. Later ones are worse.
+/// Degrees of readiness, in increasing severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadinessDegree {
-    /// It can run there; others go before.
+    /// The resource can run on the node, but other nodes are preferred.
     Lowered,
-    /// What it stands on is not what was validated. It is not placed there while another node is ready.
+    /// A dependency differs from the baseline. The resource is not placed on the node while another node is ready.
     NotReady,
-    /// It cannot run there.
+    /// The resource cannot run on the node.
     Unable,
 }
 
 /// A difference between a node and the baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingRecord {
-    /// Which file; where files do not fit each other, whose.
+    /// The path of the file or, for an incompatibility between files, the affected subject.
     pub what: String,
-    /// What kind of difference, in a word: `older`, `foreign`, `missing`, …
+    /// The kind of difference: `older`, `foreign`, `missing`, …
     pub class: String,
-    /// What is wrong, in a sentence.
+    /// A one-sentence description.
     pub text: String,
 }
 
-/// What a node has of components, as it tells its peers.
+/// The components of a node, as reported to its peers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInventory {
-    /// The files that are there.
+    /// The files that are present.
     pub components: BTreeMap<AbsolutePath, Component>,
-    /// The files that are not, or cannot be read; why.
+    /// The files that are missing or unreadable, with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub absent: BTreeMap<AbsolutePath, String>,
-    /// Who stands on what.
+    /// The dependencies of each subject.
     pub subjects: BTreeMap<String, NodeSubject>,
-    /// What came of holding it against the baseline.
+    /// The result of the comparison with the baseline.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness: ReadinessRecord,
-    /// What keeps it from knowing more, in sentences.
+    /// Errors that left the inventory incomplete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub troubles: Vec<String>,
-    /// Files that were replaced, and with which processes of a resource go on as they were: by `GROUP/RESOURCE`.
+    /// Replaced files whose old versions are still in use by the processes of a resource, by `GROUP/RESOURCE`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stale: BTreeMap<String, BTreeSet<String>>,
 }
@@ -329,9 +328,9 @@ pub struct NodeInventory {
 pub struct NodeSubject {
     /// The resources, as `GROUP/RESOURCE`.
     pub resources: BTreeSet<String>,
-    /// The files, and why each.
+    /// The files, each with the reason why it is a dependency.
     pub files: BTreeMap<AbsolutePath, String>,
-    /// What does not fit, in sentences.
+    /// Descriptions of incompatibilities between the files.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub problems: BTreeSet<String>,
 }

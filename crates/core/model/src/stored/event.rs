@@ -1,4 +1,4 @@
-//! An event as it is stored and sent.
+//! The stored and wire format of an event.
 
 use crate::{NodeName, Revision, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -7,30 +7,30 @@ use serde_json::{Map, Value};
 /// One numbered event in one node's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
-    /// Its place in its node's log: 1, 2, 3, … without a gap.
+    /// The sequence number in the node's log, starting at 1 and without gaps.
     pub seq: u64,
-    /// The node that logged it; the host's configured name, also before it is a member.
+    /// The configured name of the node that logged the event, even if it was not a member yet.
     pub node: NodeName,
-    /// When, by that node's clock; for a change of the cluster, by the proposer's.
+    /// The time on that node's clock or, for a database change, on the proposer's clock.
     pub time: Timestamp,
-    /// The catalogue's number.
+    /// The event id in the catalogue.
     pub id: u32,
-    /// The catalogue's symbolic name.
+    /// The symbolic name in the catalogue.
     pub name: String,
     /// `information`, `warning`, `error` or `critical`.
     pub level: String,
     /// The message.
     pub text: String,
-    /// Its typed fields.
+    /// The typed fields of the event.
     pub fields: Map<String, Value>,
-    /// The change of the cluster database that it tells of. Every node logs such an event, so a
-    /// view over several nodes shows it once.
+    /// The revision of the database change that the event reports. Every node logs such an event, so a merged view
+    /// shows it only once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
 }
 
 impl EventRecord {
-    /// The group that it is about.
+    /// The group that the event concerns, if any.
     #[must_use]
     pub fn group(&self) -> Option<&str> {
         let field = |name| self.fields.get(name)?.as_str();

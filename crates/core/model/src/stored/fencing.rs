@@ -39,13 +39,13 @@ pub struct FenceDeviceRecord {
     /// How long the latest successful fence took.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_duration_ms: Option<u64>,
-    /// The boot that the device claims to have ended, until the node is back.
+    /// The boot that the device claims to have terminated, until the node rejoins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unverified: Option<BootRecord>,
-    /// Why the device is not used any more. A verified fence clears it.
+    /// Why the device is no longer used. A verified fence clears it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub distrusted: Option<String>,
-    /// Why `on` failed after a fence, until the node is back.
+    /// Why `on` failed after a fence, until the node rejoins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub power_on_problem: Option<String>,
 }
@@ -68,7 +68,7 @@ pub struct FenceDeviceCheck {
 pub enum FencingChange {
     /// The node runs. This verifies or refutes every unverified fence.
     Running {
-        /// Its present boot.
+        /// The node's current boot.
         boot: BootRecord,
     },
     /// The node is about to run `on` of a storage fence, or has finished.

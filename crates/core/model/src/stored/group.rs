@@ -1,4 +1,4 @@
-//! Records of groups beside the declarative file: their owners, their wanted state, and their failures.
+//! The run-time records of groups (owners, desired state, failures) and the protection mechanisms of nodes.
 
 use super::StorageReach;
 use crate::desired::{Exclusive, ResourceSpec};
@@ -7,54 +7,54 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A group.
+/// The run-time record of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupRecord {
-    /// The highest generation that was ever given for it.
+    /// The highest generation ever assigned to the group.
     pub generation: Generation,
-    /// Who owns it. Of a group that is no clone at most one copy is held; others are left over from lost
+    /// The ownerships by node. Unless the group is a clone, at most one is held; any others are left over from lost
     /// nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<NodeId, CopyRecord>,
-    /// Since when, and until when, the last ownership was that has been released.
+    /// The start and end time of the most recently released ownership.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<(Timestamp, Timestamp)>,
-    /// The administrator wants it offline.
+    /// An administrator has taken the group offline.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wanted_offline: bool,
-    /// The administrator wants it left alone.
+    /// The group is in maintenance mode.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub maintenance: bool,
-    /// The administrator asked for it to be there.
+    /// The node to which an administrator has moved the group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asked: Option<NodeId>,
-    /// What failed, until it is cleared.
+    /// The failures that have not been cleared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<FailureRecord>,
-    /// When it was moved for failures.
+    /// The times of past failovers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failovers: Vec<Timestamp>,
-    /// What the file has taken from it, and its owners may still run. Since protocol 2.
+    /// Resources that were removed from the configuration or changed, but may still run on an owner. Since protocol 2.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerResource>,
-    /// The last owner of a database that keeps its data on its node's own disk. Since protocol 2.
+    /// The last owner of a database that stores its data on a local disk. Since protocol 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub home: Option<NodeId>,
-    /// The copies that keep running while the daemon of their node restarts. Since protocol 3.
+    /// The instances that keep running while the daemon of their node restarts. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub restart_grace: BTreeMap<NodeId, RestartGrace>,
 }
 
 impl GroupRecord {
-    /// The grace period of the copy that `node` owns in `generation`.
+    /// The grace period of the instance that `node` owns in `generation`.
     #[must_use]
     pub fn restart_grace_of(&self, node: NodeId, generation: Generation) -> Option<&RestartGrace> {
         self.restart_grace.get(&node).filter(|grace| grace.generation == generation)
     }
 }
 
-/// Permission for a copy to outlast its node's lease by [`Self::PERIOD`]. A successor waits that much longer.
+/// Permission for an instance to outlast its node's lease by [`Self::PERIOD`]. A successor waits that much longer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartGrace {
     /// The ownership to which it applies.
@@ -70,35 +70,36 @@ impl RestartGrace {
     pub const PERIOD: Duration = Duration::from_secs(45);
 }
 
-/// A resource that may still run as an earlier file had it.
+/// A resource that may still run with an earlier configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerResource {
-    /// As that file had it.
+    /// The earlier configuration of the resource.
     pub spec: ResourceSpec,
-    /// The revision of the file that has it no more, or otherwise.
+    /// The revision that removed or changed the resource.
     pub as_of: Revision,
     /// The owners that have confirmed that it no longer runs. Since protocol 3.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub stopped_on: BTreeSet<NodeId>,
 }
 
-/// An ownership.
+/// A node's ownership of one instance of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyRecord {
-    /// Its generation.
+    /// The generation of the ownership.
     pub generation: Generation,
-    /// How far it is. What is released is not there any more.
+    /// The stage of the ownership. Released ownerships are deleted.
     pub stage: CopyStage,
-    /// It is the primary, or about to become it.
+    /// The instance is a primary or is being promoted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub primary: bool,
-    /// What may run under it, and what two of it would harm: what a successor waits for.
+    /// The resources that may run under this ownership, with their exclusivity. They determine how long a successor
+    /// waits.
     #[serde(default)]
     pub needs: Vec<NeedRecord>,
     /// When the node became the owner.
     pub since: Timestamp,
-    /// It follows at once on another ownership, under which nothing failed: what the group is known by in
-    /// its network was the cluster's until now, so nobody else can have it.
+    /// The ownership directly follows one under which nothing failed. The cluster has held the group's network
+    /// addresses until now, so no other host can be using them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
 }
@@ -107,22 +108,22 @@ pub struct CopyRecord {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CopyStage {
-    /// Its node may run it, under its lease.
+    /// The node may run the group under its lease.
     Held,
-    /// It may no more, but may not know that yet.
+    /// The node may no longer run the group, but may not know that yet.
     Revoked,
 }
 
-/// What two running copies of a resource would harm.
+/// The exclusivity that a resource requires.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NeedRecord {
     /// The resource that needs the protection.
     pub resource: ResourceName,
-    /// What must be exclusive about it.
+    /// The required protection.
     pub exclusive: Exclusive,
 }
 
-/// A resource that failed.
+/// A failure of a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailureRecord {
     /// The resource that failed.
@@ -131,23 +132,23 @@ pub struct FailureRecord {
     pub node: NodeId,
     /// When it failed.
     pub at: Timestamp,
-    /// It could not be started, rather than having run.
+    /// The resource failed to start, as opposed to failing while it ran.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub at_start: bool,
-    /// Why, in a line.
+    /// A one-line reason.
     pub reason: String,
 }
 
-/// The wanted state of a node.
+/// The desired state of a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeIntent {
-    /// It is used.
+    /// Groups can be placed on the node.
     #[default]
     Active,
-    /// It keeps what it has, and gets nothing more.
+    /// The node keeps its groups but receives no new ones.
     Paused,
-    /// What it has moves away.
+    /// The node's groups are moved away.
     Draining,
 }
 
@@ -157,48 +158,48 @@ impl NodeIntent {
     }
 }
 
-/// The means by which a node protects what it runs, as it reports them.
+/// The protection mechanisms of a node, as reported by the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeMeans {
-    /// The gate of addresses.
+    /// The lease gate for IP addresses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gate: Option<GateKind>,
-    /// It is in front of processes as well.
+    /// The gate also covers processes, by cgroup.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cgroup_gate: bool,
     /// An armed watchdog.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<WatchdogRecord>,
-    /// It is a guest: its hypervisor may stop its clocks.
+    /// The node is a virtual machine, whose clocks the hypervisor may stop.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub guest: bool,
-    /// The storage in reach of its programs; none: it has not reported any. Since protocol 2.
+    /// The storage accessible to the node's programs; `None` if it has not been reported. Since protocol 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageReach>,
-    /// The services of systemd that run behind a gate, as `GROUP/RESOURCE`; none: the node has no gate for any. Since
+    /// The systemd services that run behind a gate, as `GROUP/RESOURCE`; `None` if the node cannot gate services. Since
     /// protocol 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub units: Option<BTreeSet<String>>,
     /// The socket-activated services, as `GROUP/RESOURCE`. No gate can cover them. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub socket_units: BTreeSet<String>,
-    /// `sbd` runs there, so that `fence_sbd` can switch it off. Since protocol 2.
+    /// `sbd` runs on the node, so `fence_sbd` can fence it. Since protocol 2.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sbd: bool,
 }
 
 impl NodeMeans {
-    /// Whether anything that these promise does not hold where `actual` is the case. Until the database says of
-    /// a node what is so, the node must not run anything under a promise that it cannot keep.
+    /// Whether this record claims any protection that `actual` does not provide. Until the database has been corrected,
+    /// the node must not run anything that relies on the recorded protection.
     #[must_use]
     pub fn promise_more_than(&self, actual: &Self) -> bool {
-        let worth = |gate: Option<GateKind>| match gate {
+        let strength = |gate: Option<GateKind>| match gate {
             None => 0,
             Some(GateKind::Nftables) => 1,
             Some(GateKind::Bpf) => 2,
         };
-        worth(self.gate) > worth(actual.gate)
+        strength(self.gate) > strength(actual.gate)
             || (self.cgroup_gate && !actual.cgroup_gate)
             || (self.watchdog.is_some() && self.watchdog != actual.watchdog)
             || (!self.guest && actual.guest)
@@ -218,17 +219,17 @@ impl NodeMeans {
 pub enum GateKind {
     /// Deadlines are absolute.
     Bpf,
-    /// Times count from the write; and a process apart from the daemon holds the table, so that nobody else
-    /// can flush it.
+    /// Timeouts count from the time of the write. A process separate from the daemon owns the table, so that no other
+    /// process can flush it.
     Nftables,
 }
 
-/// A watchdog.
+/// The timing of a watchdog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchdogRecord {
-    /// It restarts its node so long after it was last fed,
+    /// The time after the last keepalive at which the watchdog resets the node, in milliseconds.
     pub timeout_ms: u64,
-    /// or up to so much later.
+    /// The maximum additional delay of the reset, in milliseconds.
     pub granularity_ms: u64,
 }
 
@@ -244,17 +245,17 @@ mod tests {
         let armed = NodeMeans { watchdog: Some(watchdog), ..NodeMeans::default() };
         let guest = NodeMeans { guest: true, ..NodeMeans::default() };
         let nothing = NodeMeans::default();
-        for (told, actual) in [
+        for (recorded, actual) in [
             (&bpf, &nftables),
             (&bpf, &nothing),
             (&nftables, &nothing),
             (&armed, &nothing),
             (&nothing, &guest),
         ] {
-            assert!(told.promise_more_than(actual), "{told:?}, and there is {actual:?}");
+            assert!(recorded.promise_more_than(actual), "recorded {recorded:?}, actual {actual:?}");
         }
-        for (told, actual) in [(&nothing, &bpf), (&nftables, &bpf), (&guest, &nothing), (&armed, &armed)] {
-            assert!(!told.promise_more_than(actual), "{told:?}, and there is {actual:?}");
+        for (recorded, actual) in [(&nothing, &bpf), (&nftables, &bpf), (&guest, &nothing), (&armed, &armed)] {
+            assert!(!recorded.promise_more_than(actual), "recorded {recorded:?}, actual {actual:?}");
         }
     }
 }

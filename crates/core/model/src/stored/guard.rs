@@ -1,57 +1,57 @@
-//! Files of the package guard on one node, which programs of several versions read.
+//! The local files of the package guard, which programs of several versions read.
 
 use super::{PackageVersion, SignedBaseline, SignerRecord};
 use crate::{ClusterName, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What decides whether an installer may do something on this node. The daemon keeps it in a file, so that whoever
-/// asks waits for nobody.
+/// The data from which the guard decides whether to allow an installation on this node. The daemon writes it to a file,
+/// so that the guard never has to wait for the daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuardPolicy {
     /// The cluster that the policy belongs to.
     pub cluster: ClusterName,
     /// The node that the policy is for.
     pub node: NodeName,
-    /// What was validated.
+    /// The baseline.
     pub baseline: SignedBaseline,
-    /// Who may sign that; without private keys.
+    /// The authorized baseline signers, without private keys.
     pub signers: BTreeMap<String, SignerRecord>,
-    /// When it was written.
+    /// The time when the file was written.
     pub written: Timestamp,
 }
 
-/// Leave to install what the guard would refuse.
+/// Permission to install a package that the guard would otherwise refuse.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permit {
     /// Name of the permitted package.
     pub package: String,
-    /// Which version; nothing: any.
+    /// The permitted version; `None` for any version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// When the permit ends.
+    /// The expiry time.
     pub until: Timestamp,
     /// The reason for the permit.
     pub reason: String,
-    /// Who gave the permit.
+    /// The user who granted the permit.
     pub by: String,
 }
 
-/// All that were given on a node and may still hold.
+/// The permits granted on a node that may still be valid.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permits {
-    /// In the order in which they were given.
+    /// The permits, oldest first.
     pub permits: Vec<Permit>,
 }
 
-/// A note of the guard about something that it did, for the daemon to log.
+/// A record of an action of the guard, for the daemon to log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuardNote {
-    /// When it happened.
+    /// The time of the action.
     pub at: Timestamp,
-    /// Whose run it was: `apt`, `dpkg`, …
+    /// The installer that called the guard: `apt`, `dpkg`, …
     pub installer: String,
-    /// The event that is noted.
+    /// The action.
     pub what: GuardDeed,
 }
 
@@ -59,20 +59,20 @@ pub struct GuardNote {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GuardDeed {
-    /// It refused these, each in a sentence.
+    /// The guard refused these packages.
     Refused {
         /// The packages.
         packages: Vec<PackageVersion>,
-        /// Why, of each.
+        /// The reason for each package.
         reasons: Vec<String>,
     },
-    /// It let these through, because somebody had said so.
+    /// The guard allowed these packages because of a permit.
     Permitted {
         /// The packages.
         packages: Vec<PackageVersion>,
-        /// Who had, and why.
+        /// The grantor and reason of each permit.
         by: Vec<String>,
     },
-    /// Somebody has leave from now on.
+    /// A permit was granted.
     Allowed(Permit),
 }

@@ -1,7 +1,7 @@
 //! The body of a heartbeat datagram: fixed layout, big-endian, without its authentication.
 //!
-//! Binary and of fixed size, because it is decoded before its sender is known: no allocation, no
-//! recursion, nothing to exhaust. The `membership` crate seals and opens it.
+//! The format is binary and of fixed size because it is decoded before the sender is known: decoding does not allocate
+//! or recurse, so it cannot exhaust resources. The `membership` crate adds and verifies the authentication.
 
 use crate::{Incarnation, Moment, NodeId, Timestamp};
 use std::time::Duration;
@@ -12,36 +12,36 @@ pub const HEARTBEAT_BODY_LEN: usize = 4 + 1 + 1 + 8 + 8 + 8 + 8 + 8;
 const MAGIC: [u8; 4] = *b"SFHB";
 const VERSION: u8 = 1;
 
-/// "I am here."
+/// A periodic message that shows that a node is alive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The node that sends it.
+    /// The sender.
     pub node: NodeId,
-    /// Which life of its daemon.
+    /// The incarnation of the sender's daemon.
     pub incarnation: Incarnation,
-    /// Which of the sender's networks this went out on, from 0.
+    /// The zero-based index of the network on which the sender transmitted it.
     pub network: u8,
-    /// Grows by at least one with every heartbeat of this incarnation.
+    /// Increases by at least one with every heartbeat of this incarnation.
     pub sequence: u64,
-    /// The sender's wall clock, to notice clocks that differ.
+    /// The sender's wall clock, used to detect clock skew.
     pub clock: Timestamp,
-    /// The sender's CLOCK_BOOTTIME, read before it was sent: by it others notice that theirs has jumped.
+    /// The sender's CLOCK_BOOTTIME, read before sending. Receivers use it to detect jumps of their own clock.
     pub boot: Moment,
 }
 
-/// Bytes are not a heartbeat.
+/// An error from decoding a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeartbeatError {
-    /// Of another length, or without the magic number.
+    /// The length or the magic number is wrong.
     #[error("not a heartbeat")]
     Foreign,
-    /// Of another version.
-    #[error("a heartbeat of version {0}; this software speaks version {VERSION}")]
+    /// The version is not supported.
+    #[error("unsupported heartbeat version {0}; this software supports version {VERSION}")]
     Version(u8),
 }
 
 impl Heartbeat {
-    /// Writes the body.
+    /// Encodes the body.
     #[must_use]
     pub fn encode(&self) -> [u8; HEARTBEAT_BODY_LEN] {
         let mut out = [0; HEARTBEAT_BODY_LEN];
@@ -57,10 +57,10 @@ impl Heartbeat {
         out
     }
 
-    /// Reads a body.
+    /// Decodes a body.
     ///
     /// # Errors
-    /// [`HeartbeatError`].
+    /// [`HeartbeatError`] if the length, magic number or version is wrong.
     pub fn decode(bytes: &[u8]) -> Result<Self, HeartbeatError> {
         let body: &[u8; HEARTBEAT_BODY_LEN] = bytes.try_into().map_err(|_| HeartbeatError::Foreign)?;
         if body[..4] != MAGIC {
@@ -69,18 +69,18 @@ impl Heartbeat {
         if body[4] != VERSION {
             return Err(HeartbeatError::Version(body[4]));
         }
-        let eight = |from: usize| -> [u8; 8] {
+        let read_8_bytes = |from: usize| -> [u8; 8] {
             let mut out = [0; 8];
             out.copy_from_slice(&body[from..from + 8]);
             out
         };
         Ok(Self {
             network: body[5],
-            node: NodeId(u64::from_be_bytes(eight(6))),
-            incarnation: Incarnation(eight(14)),
-            sequence: u64::from_be_bytes(eight(22)),
-            clock: Timestamp::from_unix_ms(u64::from_be_bytes(eight(30))),
-            boot: Moment(Duration::from_nanos(u64::from_be_bytes(eight(38)))),
+            node: NodeId(u64::from_be_bytes(read_8_bytes(6))),
+            incarnation: Incarnation(read_8_bytes(14)),
+            sequence: u64::from_be_bytes(read_8_bytes(22)),
+            clock: Timestamp::from_unix_ms(u64::from_be_bytes(read_8_bytes(30))),
+            boot: Moment(Duration::from_nanos(u64::from_be_bytes(read_8_bytes(38)))),
         })
     }
 }

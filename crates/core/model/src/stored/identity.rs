@@ -3,46 +3,45 @@
 use crate::{ClusterId, ClusterName, Endpoint, NodeId, NodeName, Secret};
 use serde::{Deserialize, Serialize};
 
-/// `identity.json` in the data directory, readable by its owner alone. Written once, at `init` or
-/// `join`, and replaced as a whole.
+/// `identity.json` in the data directory, readable only by its owner. It is written at `init` or `join`, and only ever
+/// replaced as a whole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The cluster.
+    /// The cluster id.
     pub cluster: ClusterId,
-    /// Its name.
+    /// The cluster name.
     pub cluster_name: ClusterName,
-    /// This node's number.
+    /// This node's id.
     pub node: NodeId,
-    /// This node's name; the configuration must agree.
+    /// This node's name, which must match the node configuration.
     pub node_name: NodeName,
     /// This node's certificate, PEM.
     pub certificate: String,
-    /// Its private key, PEM.
+    /// This node's private key, PEM.
     pub key: Secret,
-    /// The cluster's authority, PEM.
+    /// The certificate of the cluster CA, PEM.
     pub ca_certificate: String,
     /// See [`super::ClusterRecord::heartbeat_key`].
     pub heartbeat_key: Secret,
-    /// For the founder: the proposal that must be committed first, JSON of a [`super::Proposal`]
-    /// with its [`super::Command::Form`], kept so that a founder killed in the middle goes on.
+    /// Only on the founding node: the JSON of the first [`super::Proposal`], with its [`super::Command::Form`]. It lets
+    /// the node resume if it is killed while forming the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founding: Option<Secret>,
-    /// The members as they were at the join, so that peers are recognised before the first entry
-    /// of the database arrives.
+    /// The members at the time of the join, so that peers are recognised before the first database entry arrives.
     #[serde(default)]
     pub members: Vec<MemberHint>,
 }
 
-/// A member, as told to a joining node.
+/// A member, as described to a joining node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberHint {
-    /// Its number.
+    /// The node id.
     pub id: NodeId,
-    /// Its name.
+    /// The node name.
     pub name: NodeName,
-    /// Where it serves.
+    /// The endpoints on which the member listens.
     pub endpoints: Vec<Endpoint>,
-    /// Its certificate's fingerprint.
+    /// The fingerprint of the member's certificate.
     pub certificate: String,
     /// Whether it is a witness.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -1,4 +1,4 @@
-//! The handshake of a node that joins, and of a member that comes back.
+//! The handshakes of a joining node and of a restarting member.
 
 use super::{MemberHint, ProtocolRange, SoftwareVersion};
 use crate::desired::Profile;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// What every join token begins with, so that it is recognised in a clipboard and by secret scanners.
+/// The prefix of every join token, which makes it recognisable to users and secret scanners.
 pub const TOKEN_PREFIX: &str = "sfj1_";
 
 const ID_LEN: usize = 8;
@@ -17,33 +17,32 @@ const SECRET_LEN: usize = 16;
 const PIN_LEN: usize = 32;
 const SUM_LEN: usize = 4;
 
-/// A join token: `sfj1_` and base64url of id, secret, the authority's SHA-256, and a checksum.
+/// A join token: `sfj1_` followed by the base64url of the id, the secret, the SHA-256 of the cluster CA and a checksum.
 ///
-/// 16 random bytes of secret cannot be guessed; the checksum (CRC-32) tells a token that was cut
-/// or mistyped from one that was refused; the pin lets the joining node recognise the cluster
-/// before it says anything.
+/// The secret of 16 random bytes cannot be guessed. The checksum (CRC-32) distinguishes a truncated or mistyped token
+/// from a rejected one. The CA pin lets the joining node authenticate the cluster before it sends anything.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Its public part.
+    /// The public part.
     pub id: TokenId,
-    /// Its secret part.
+    /// The secret part.
     pub secret: [u8; SECRET_LEN],
-    /// SHA-256 of the cluster authority's certificate (DER).
+    /// The SHA-256 of the cluster CA's certificate (DER).
     pub ca_pin: [u8; PIN_LEN],
 }
 
-/// A text is not a whole join token.
+/// An error from parsing a join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Not a token at all.
+    /// The prefix is missing.
     #[error(
-        "this is not a join token: one begins with `{TOKEN_PREFIX}`; `steadfast token create` prints one"
+        "this is not a join token: a token starts with `{TOKEN_PREFIX}`; create one with `steadfast token create`"
     )]
     NotAToken,
-    /// It was one.
+    /// The encoding, length or checksum is wrong.
     #[error(
         "this join token is damaged: characters are missing or were changed; \
-         copy it again, or make a new one with `steadfast token create`"
+         copy it again, or create a new one with `steadfast token create`"
     )]
     Damaged,
 }
@@ -75,16 +74,16 @@ impl FromStr for JoinToken {
             return Err(TokenError::Damaged);
         }
         let part = |from: usize, len: usize| bytes[from..from + len].to_vec();
-        let whole = |_| TokenError::Damaged;
+        let damaged = |_| TokenError::Damaged;
         Ok(Self {
-            id: TokenId(part(0, ID_LEN).try_into().map_err(whole)?),
-            secret: part(ID_LEN, SECRET_LEN).try_into().map_err(whole)?,
-            ca_pin: part(ID_LEN + SECRET_LEN, PIN_LEN).try_into().map_err(whole)?,
+            id: TokenId(part(0, ID_LEN).try_into().map_err(damaged)?),
+            secret: part(ID_LEN, SECRET_LEN).try_into().map_err(damaged)?,
+            ca_pin: part(ID_LEN + SECRET_LEN, PIN_LEN).try_into().map_err(damaged)?,
         })
     }
 }
 
-/// CRC-32 (IEEE 802.3), bit by bit: 56 bytes once per token need no table.
+/// Computes CRC-32 (IEEE 802.3) bit by bit. A lookup table is not worthwhile for 56 bytes per token.
 fn crc32(bytes: &[u8]) -> u32 {
     let mut crc = u32::MAX;
     for byte in bytes {
@@ -96,106 +95,106 @@ fn crc32(bytes: &[u8]) -> u32 {
     !crc
 }
 
-/// What a joining node sends to any member, over a connection it has pinned to the token's authority.
+/// The request that a joining node sends to any member, over a connection pinned to the CA in the token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
     /// The token's public part.
     pub token: TokenId,
     /// The token's secret part, base64url.
     pub secret: Secret,
-    /// The name it wants.
+    /// The requested node name.
     pub node: NodeName,
-    /// Where it serves.
+    /// The endpoints on which the node listens.
     pub endpoints: Vec<Endpoint>,
-    /// Its certificate request, PEM, signed with the key that its listener shows.
+    /// The certificate signing request, PEM, signed with the key that the node's listener presents.
     pub certificate_request: String,
-    /// What it speaks.
+    /// The supported protocol versions.
     pub protocol: ProtocolRange,
-    /// What it runs.
+    /// The software version.
     pub software: SoftwareVersion,
-    /// It wants to be a witness.
+    /// The node joins as a witness.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub witness: bool,
 }
 
-/// The answer to a join that was accepted.
+/// The response to an accepted join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinAnswer {
-    /// The cluster.
+    /// The cluster id.
     pub cluster: ClusterId,
-    /// Its name.
+    /// The cluster name.
     pub cluster_name: ClusterName,
-    /// The number the node was given.
+    /// The id assigned to the node.
     pub node: NodeId,
-    /// The certificate made for it, PEM.
+    /// The certificate issued to the node, PEM.
     pub certificate: String,
-    /// The authority, PEM.
+    /// The certificate of the cluster CA, PEM.
     pub ca_certificate: String,
     /// See [`super::ClusterRecord::heartbeat_key`].
     pub heartbeat_key: Secret,
-    /// The members, to be recognised before the database has arrived.
+    /// The members, so that they are recognised before the database has been replicated.
     pub members: Vec<MemberHint>,
-    /// What should be mended, such as an address of the node that does not answer.
+    /// Problems that the administrator should fix, such as an unreachable address of the node.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
 
-/// What a daemon says to each peer at its start: who I am, which life of me this is, what I speak.
+/// The message that a daemon sends to each peer at startup, with its identity, incarnation and versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The node.
     pub node: NodeId,
-    /// This life of its daemon.
+    /// The current incarnation of the daemon.
     pub incarnation: Incarnation,
-    /// Every life that this data directory has had, the present one included. If the cluster has
-    /// accepted one that is not among them, this directory is an older copy.
+    /// Every incarnation recorded in this data directory, including the current one. If the cluster has accepted one
+    /// that is not in this list, the directory is an outdated copy.
     pub history: Vec<Incarnation>,
-    /// Where it serves.
+    /// The endpoints on which the node listens.
     pub endpoints: Vec<Endpoint>,
-    /// What it speaks.
+    /// The supported protocol versions.
     pub protocol: ProtocolRange,
-    /// What it runs.
+    /// The software version.
     pub software: SoftwareVersion,
 }
 
-/// The part of the database that a witness may read, as a data node has it.
+/// The part of the database that a witness may read, as sent by a data node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessBriefing {
-    /// The revision of which this is true.
+    /// The revision from which the briefing was taken.
     pub revision: Revision,
-    /// Whose timers are in force.
+    /// The timer profile in effect.
     pub profile: Profile,
     /// The members, the witness included.
     pub members: Vec<MemberHint>,
 }
 
-/// A peer's answer.
+/// A peer's response to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HelloAnswer {
-    /// Welcome back.
+    /// The incarnation is accepted.
     Welcome {
-        /// What the peer speaks.
+        /// The protocol versions that the peer supports.
         protocol: ProtocolRange,
-        /// What the peer runs.
+        /// The peer's software version.
         software: SoftwareVersion,
     },
-    /// Whether another process is alive with this identity is not known yet; ask again.
+    /// The peer does not know yet whether another process is running with this identity. The sender should retry.
     Contested,
-    /// The cluster has accepted a life of this node that its data directory never had.
+    /// The cluster has accepted an incarnation of this node that is not recorded in its data directory.
     Stale,
-    /// Another process is alive with this identity.
+    /// Another process is running with this identity.
     Duplicate {
-        /// The life that was there first.
+        /// The incarnation that was seen first.
         first: Incarnation,
-        /// Where it was last heard from.
+        /// The address from which it was last seen.
         seen_at: String,
     },
-    /// No common protocol.
+    /// There is no common protocol version.
     Incompatible {
-        /// What the peer speaks.
+        /// The protocol versions that the peer supports.
         protocol: ProtocolRange,
-        /// What the peer runs.
+        /// The peer's software version.
         software: SoftwareVersion,
     },
 }
@@ -224,7 +223,7 @@ mod tests {
             changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
             let changed = String::from_utf8(changed).unwrap();
             assert_eq!(changed.parse::<JoinToken>(), Err(TokenError::Damaged), "changed at {at}");
-            assert_eq!(text[..at].parse::<JoinToken>(), Err(TokenError::Damaged), "cut at {at}");
+            assert_eq!(text[..at].parse::<JoinToken>(), Err(TokenError::Damaged), "truncated at {at}");
         }
         assert_eq!("hello".parse::<JoinToken>(), Err(TokenError::NotAToken));
     }

@@ -3,30 +3,30 @@
 use crate::{Incarnation, NodeId, Revision};
 use serde::{Deserialize, Serialize};
 
-/// "May I go on?" A node asks its leader, several times within every lease.
+/// A request to renew a node's lease. The node sends it to the leader several times per lease period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LeaseRequest {
-    /// The node that asks for a lease.
+    /// The requesting node.
     pub node: NodeId,
-    /// Which life of its daemon. The numbers of one life mean nothing in another.
+    /// The incarnation of its daemon. Request numbers are meaningful only within one incarnation.
     pub incarnation: Incarnation,
-    /// Grows with every request of this life. The node alone knows when it sent it.
+    /// Increases with every request of this incarnation. Only the node knows when it sent each request.
     pub number: u64,
 }
 
-/// "You may, for so long from the moment before you sent that request."
+/// A granted lease. It counts from the moment just before the node sent the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LeaseGrant {
-    /// The request that it answers.
+    /// The request that is granted.
     pub request: LeaseRequest,
-    /// The leader that grants it.
+    /// The granting leader.
     pub leader: NodeId,
-    /// It counts only for a node that has applied this revision, and speaks for what that node owns as of
-    /// the revision that it has applied.
+    /// The grant is valid only once the node has applied this revision. It covers the groups that the node owns at its
+    /// applied revision.
     pub as_of: Revision,
-    /// How long it lasts, in nanoseconds of the asking node's CLOCK_BOOTTIME.
+    /// The lease duration, in nanoseconds of the requesting node's CLOCK_BOOTTIME.
     pub lease_ns: u64,
-    /// The leader's CLOCK_BOOTTIME when the request arrived, in nanoseconds. A node whose own clock has stood
-    /// still since notices by it.
+    /// The leader's CLOCK_BOOTTIME when the request arrived, in nanoseconds. A node uses it to detect that its own
+    /// clock has stalled.
     pub clock_ns: u64,
 }

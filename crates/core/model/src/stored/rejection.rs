@@ -1,4 +1,4 @@
-//! Rejections: the reasons for which the database refuses a write, each with the next command.
+//! The reasons for which the cluster database rejects a write. The messages suggest the next command.
 
 use super::ProtocolRange;
 use crate::{
@@ -7,108 +7,108 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The reasons for which the state refuses a proposal.
+/// The reason for which the state machine rejected a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 pub enum Rejection {
-    /// There is a cluster already.
-    #[error("the cluster is formed already")]
+    /// The cluster already exists.
+    #[error("the cluster has already been formed")]
     AlreadyFormed,
     /// There is no cluster yet.
     #[error("no cluster has been formed yet")]
     NotFormed,
     /// `if_revision` did not match.
     #[error(
-        "the cluster is at revision {current}, not {expected}: somebody changed it in between; \
+        "the cluster is at revision {current}, not {expected}, because it was changed in the meantime; \
          run `steadfast export` and `steadfast apply --dry-run` again"
     )]
     RevisionMoved {
-        /// What the request expected.
+        /// The revision that the request expected.
         expected: Revision,
         /// The current revision.
         current: Revision,
     },
-    /// The declaration names another cluster.
-    #[error("the file is for cluster `{given}`, this is cluster `{here}`")]
+    /// The cluster configuration names another cluster.
+    #[error("the configuration file is for cluster `{given}`, but this is cluster `{here}`")]
     OtherCluster {
-        /// In the file.
+        /// The name in the file.
         given: ClusterName,
-        /// The cluster that refuses.
+        /// The name of this cluster.
         here: ClusterName,
     },
     /// No such token.
-    #[error("this token is not known to the cluster; `steadfast token create` makes a new one")]
+    #[error("this token is not known to the cluster; create a new one with `steadfast token create`")]
     UnknownToken,
-    /// A token of this id exists: the ids are random, so this is a defect or a forgery.
-    #[error("a join token with this id exists already; run `steadfast token create` again")]
+    /// A token with this id exists. Ids are random, so this indicates a bug or a forgery.
+    #[error("a join token with this id already exists; run `steadfast token create` again")]
     TokenExists,
-    /// There are as many as there may be.
-    #[error("there are {most} {what} already; remove some, or wait for them to expire")]
+    /// A limit on the number of entries has been reached.
+    #[error("the limit of {most} {what} has been reached; remove some, or wait for them to expire")]
     TooMany {
         /// The kind of entry, such as tokens.
         what: String,
-        /// How many there may be.
+        /// The limit.
         most: u64,
     },
     /// The token's secret part is wrong.
-    #[error("this token's secret does not match: it was altered; `steadfast token create` makes a new one")]
+    #[error("this token's secret does not match: it was altered; create a new one with `steadfast token create`")]
     WrongSecret,
-    /// Used up.
-    #[error("this token was used by node `{by}` at {at}; `steadfast token create` makes a new one")]
+    /// The token has already been used.
+    #[error("this token was used by node `{by}` at {at}; create a new one with `steadfast token create`")]
     TokenUsed {
         /// The node that used the token.
         by: NodeName,
         /// When it was used.
         at: Timestamp,
     },
-    /// Expired.
-    #[error("this token expired at {at}; `steadfast token create` makes a new one")]
+    /// The token has expired.
+    #[error("this token expired at {at}; create a new one with `steadfast token create`")]
     TokenExpired {
         /// When it expired.
         at: Timestamp,
     },
-    /// Bound to another node.
+    /// The token is bound to another node.
     #[error("this token is for node `{bound}`, not `{given}`")]
     TokenBound {
-        /// Who may use it.
+        /// The node that may use the token.
         bound: NodeName,
-        /// The node that tried.
+        /// The node that presented the token.
         given: NodeName,
     },
     /// The token admits a witness only.
     #[error(
-        "this token is for a witness; `steadfast token create`, without `--witness`, makes one for a node"
+        "this token is for a witness; create one for a node with `steadfast token create`, without `--witness`"
     )]
     TokenForWitness,
-    /// One is enough.
+    /// A cluster can have only one witness.
     #[error(
-        "the cluster has the witness `{name}` already; to replace it, first: steadfast node evict {name}"
+        "the cluster already has the witness `{name}`; to replace it, first run `steadfast node evict {name}`"
     )]
     WitnessExists {
-        /// Its name.
+        /// The name of the existing witness.
         name: NodeName,
     },
-    /// A member has the name.
+    /// A member already has this name.
     #[error(
-        "a node named `{name}` is a member already; give the new node another name, \
+        "a node named `{name}` is already a member; give the new node another name, \
          or remove the old one with `steadfast node evict {name}`"
     )]
     NameTaken {
         /// The name.
         name: NodeName,
     },
-    /// An address is another member's.
-    #[error("{endpoint} is the address of node `{holder}` already")]
+    /// Another member uses this address.
+    #[error("{endpoint} is already the address of node `{holder}`")]
     AddressTaken {
         /// The address.
         endpoint: Endpoint,
-        /// Whose it is.
+        /// The member that uses the address.
         holder: NodeName,
     },
-    /// A certificate belongs to one member for ever.
-    #[error("this certificate is node `{holder}`'s, or was: join with a new key and certificate")]
+    /// A certificate is permanently bound to one member.
+    #[error("this certificate has already been used by node `{holder}`; join with a new key and certificate")]
     CertificateKnown {
-        /// Whose it is or was.
+        /// The current or former member with this certificate.
         holder: NodeName,
     },
     /// No such member.
@@ -117,7 +117,7 @@ pub enum Rejection {
         /// The name.
         name: String,
     },
-    /// The last member cannot go.
+    /// The last member cannot be evicted.
     #[error("`{name}` is the only member: a cluster cannot evict its last node")]
     LastNode {
         /// The name.
@@ -129,16 +129,16 @@ pub enum Rejection {
         /// The name.
         name: GroupName,
     },
-    /// Somebody has it, or had it since.
-    #[error("group `{group}` cannot be given to another node: {why}")]
+    /// The group cannot be assigned, for example because it has an owner or its generation has changed.
+    #[error("group `{group}` cannot be assigned to another node: {why}")]
     NotOwnable {
         /// The group.
         group: GroupName,
         /// The reason.
         why: String,
     },
-    /// A copy cannot be the primary.
-    #[error("group `{group}` cannot have that primary: {why}")]
+    /// The instance cannot become a primary.
+    #[error("the primary of group `{group}` cannot be changed: {why}")]
     NotPrimary {
         /// The group.
         group: GroupName,
@@ -147,81 +147,81 @@ pub enum Rejection {
     },
     /// No common protocol version.
     #[error(
-        "node `{node}` speaks protocol {theirs} and this cluster needs {ours}: \
-         install a version of Steadfast that its members can work with"
+        "node `{node}` supports protocol {theirs}, but this cluster requires {ours}; \
+         install a version of Steadfast that is compatible with the other members"
     )]
     Incompatible {
         /// The node.
         node: NodeName,
-        /// What it speaks.
+        /// The versions that the node supports.
         theirs: ProtocolRange,
-        /// What is needed.
+        /// The versions that the cluster requires.
         ours: ProtocolRange,
     },
     /// A credential of this name exists.
-    #[error("a credential named `{name}` exists; revoke it first, or choose another name")]
+    #[error("a credential named `{name}` already exists; revoke it first, or choose another name")]
     CredentialExists {
         /// The name.
         name: CredentialName,
     },
-    /// A baseline does not follow the present one.
+    /// The baseline is not the successor of the current one.
     #[error(
-        "this would be baseline {given}, and the present one is {current}: somebody made another one in between; \
-         look at `steadfast baseline history`, and make it anew"
+        "cannot install baseline {given} because the baseline was changed in the meantime and is now {current}; \
+         check `steadfast baseline history`, and create the baseline again"
     )]
     BaselineMoved {
-        /// Its number.
+        /// The generation of the proposed baseline.
         given: BaselineGeneration,
-        /// The present one; 0: there is none.
+        /// The current generation; 0 if there is no baseline.
         current: BaselineGeneration,
     },
-    /// A baseline is of another cluster.
-    #[error("this baseline is of the cluster with the id {given}; this one is {here}")]
+    /// The baseline belongs to another cluster.
+    #[error("this baseline belongs to the cluster with id {given}, but this cluster has id {here}")]
     BaselineOfOther {
-        /// In the baseline.
+        /// The cluster id in the baseline.
         given: ClusterId,
-        /// The cluster that refuses.
+        /// The id of this cluster.
         here: ClusterId,
     },
-    /// A text is no baseline.
-    #[error("this is no baseline: {why}")]
+    /// The text is not a valid baseline.
+    #[error("invalid baseline: {why}")]
     NoBaseline {
-        /// What is wrong with it.
+        /// The reason.
         why: String,
     },
-    /// There is a rollout already.
+    /// Another rollout is in progress.
     #[error(
-        "a rollout is under way: number {id}, {purpose}, begun by {by}; `steadfast rollout status` shows it, and one \
-         at a time is enough"
+        "rollout {id} ({purpose}), started by {by}, is in progress, and only one rollout can run at a time; \
+         see `steadfast rollout status`"
     )]
     RolloutUnderWay {
-        /// Its number.
+        /// The id of the rollout in progress.
         id: RolloutId,
-        /// What it is for.
+        /// The purpose of that rollout.
         purpose: String,
-        /// Who began the rollout.
+        /// The actor that started that rollout.
         by: String,
     },
-    /// There is no rollout that this could be done to.
-    #[error("{why}; `steadfast rollout status` shows what there is")]
+    /// There is no rollout to which the command applies.
+    #[error("{why}; see `steadfast rollout status`")]
     NoSuchRollout {
-        /// What there is instead.
+        /// The reason.
         why: String,
     },
     /// A signer of this name exists.
-    #[error("a signer named `{name}` exists; `steadfast baseline signer list` shows them")]
+    #[error("a signer named `{name}` already exists; `steadfast baseline signer list` shows the signers")]
     SignerExists {
         /// The name.
         name: String,
     },
     /// No such signer.
-    #[error("no signer named `{name}`; `steadfast baseline signer list` shows them")]
+    #[error("no signer named `{name}`; `steadfast baseline signer list` shows the signers")]
     UnknownSigner {
         /// The name.
         name: String,
     },
     /// No such credential.
-    #[error("no credential named `{name}`; `steadfast credential list` shows them")]
+    #[error("no credential named `{name}`; `steadfast credential list` shows the credentials")]
     UnknownCredential {
         /// The name.
         name: CredentialName,

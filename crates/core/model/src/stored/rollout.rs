@@ -1,4 +1,4 @@
-//! Rollouts: nodes brought to a validated set of components, one after the other.
+//! Rollouts, which bring nodes to a validated set of components one at a time.
 
 use super::{Content, PackageScheme, PackageVersion, SignedBaseline};
 use crate::{AbsolutePath, ContentHash, GroupName, NodeId, RolloutId, Timestamp};
@@ -7,34 +7,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// A rollout, as far as it has come. There is one at a time; the last one is kept until the next begins.
+/// The progress of a rollout. Only one runs at a time, and the last one is kept until the next starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutRecord {
-    /// Its number.
+    /// The rollout id.
     pub id: RolloutId,
     /// Purpose of the rollout.
     pub purpose: RolloutPurpose,
-    /// What nodes are brought to, and are measured by from then on; nothing: the present baseline.
+    /// The baseline that nodes are updated to and then compared against; `None` for the current baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Arc<SignedBaseline>>,
-    /// When it was begun.
+    /// The start time.
     pub started: Timestamp,
-    /// Who began it.
+    /// The actor that started the rollout.
     pub by: String,
-    /// Which nodes, in which order.
+    /// The nodes, in rollout order.
     pub order: Vec<NodeId>,
-    /// So many seconds each is watched before the next one begins.
+    /// The time in seconds for which each node is observed before the next one starts.
     #[serde(default)]
     pub soak_s: u64,
-    /// Those that have it.
+    /// The nodes that have been updated.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub done: BTreeSet<NodeId>,
-    /// Whose turn it is.
+    /// The node that is being updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub turn: Option<RolloutTurn>,
-    /// How it stands.
+    /// The overall state.
     pub state: RolloutState,
-    /// What is left to be done by somebody, in sentences.
+    /// Follow-up tasks for the administrator, one sentence each.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub remarks: BTreeSet<String>,
 }
@@ -43,48 +43,48 @@ pub struct RolloutRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RolloutPurpose {
-    /// Nodes are to have what the present baseline has.
+    /// Restore the current baseline on the nodes.
     Repair,
-    /// They are to have what an earlier one had.
+    /// Return the nodes to an earlier baseline.
     Rollback,
-    /// They are to have what a bundle brings.
+    /// Install a bundle.
     Bundle {
-        /// Its name.
+        /// The bundle name.
         name: String,
-        /// Its version.
+        /// The bundle version.
         version: String,
-        /// Packages that are installed with it, in this order.
+        /// The bundle's packages, in installation order.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         packages: Vec<BundledPackage>,
     },
 }
 
-/// A package that a bundle brings as it is.
+/// An unmodified package in a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BundledPackage {
-    /// Its name.
+    /// The package name.
     pub name: String,
-    /// Its version.
+    /// The package version.
     pub version: String,
-    /// The rules by which its versions are ordered.
+    /// The version ordering scheme.
     pub scheme: PackageScheme,
-    /// Its file.
+    /// The hash of the package file.
     pub blake3: ContentHash,
 }
 
-/// A node's turn.
+/// The progress of the node that is being updated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutTurn {
-    /// The node whose turn it is.
+    /// The node.
     pub node: NodeId,
-    /// How far it has come.
+    /// The current stage.
     pub stage: RolloutStage,
-    /// When the present stage began.
+    /// The start time of the current stage.
     pub since: Timestamp,
-    /// Groups that stand on what was replaced: the node is proven when one of them has been started there.
+    /// The groups that depend on replaced files. The node counts as verified once one of them has started on it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub tries: BTreeSet<GroupName>,
-    /// Why it goes back, if it does.
+    /// The failure that caused the node to roll back, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<RolloutFailure>,
 }
@@ -94,27 +94,27 @@ pub struct RolloutTurn {
 pub struct RolloutFailure {
     /// The stage that failed.
     pub stage: RolloutStage,
-    /// Why, in a sentence.
+    /// A one-sentence reason.
     pub reason: String,
 }
 
-/// How far a node has come. Each can be begun again from its beginning, whatever became of it the first time.
+/// The stage of a node's update. Every stage can be restarted from its beginning, regardless of how far it got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RolloutStage {
-    /// What it needs is fetched, and whether it may begin is found out. Nothing is changed.
+    /// Fetches the required files and checks the preconditions. Changes nothing.
     Preparing,
-    /// What runs there moves away.
+    /// Moves the node's groups away.
     Draining,
-    /// Files are put in place.
+    /// Installs the files.
     Applying,
-    /// What still goes on with replaced files is started anew.
+    /// Restarts whatever still uses replaced files.
     Restarting,
-    /// Whether what it should be able to run can be started there is tried.
+    /// Tests whether the affected groups can start on the node.
     Probing,
-    /// It is used again, and watched.
+    /// Returns the node to service and observes it.
     Soaking,
-    /// What was there before is put back.
+    /// Restores the previous files.
     RollingBack,
 }
 
@@ -122,38 +122,38 @@ pub enum RolloutStage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RolloutState {
-    /// It goes on.
+    /// The rollout is in progress.
     Running,
-    /// The node whose turn it is is finished with, and no other begun.
+    /// The current node is completed, and no other node is started.
     Paused {
-        /// Who wanted that.
+        /// The actor that paused the rollout.
         by: String,
     },
-    /// The node whose turn it is goes back, and no other is begun.
+    /// The current node is rolled back, and no other node is started.
     Aborting {
-        /// Who wanted that.
+        /// The actor that aborted the rollout.
         by: String,
     },
-    /// A node failed. Nothing more is done until somebody says so.
+    /// A node failed. The rollout waits for an administrator.
     Failed {
         /// The node.
         node: NodeId,
-        /// At what, and why.
+        /// The stage and reason of the failure.
         #[serde(flatten)]
         failure: RolloutFailure,
-        /// When that happened.
+        /// The time of the failure.
         at: Timestamp,
     },
-    /// Somebody ended it.
+    /// The rollout was aborted.
     Aborted {
-        /// Who aborted the rollout.
+        /// The actor that aborted the rollout.
         by: String,
-        /// When that happened.
+        /// The time when the rollout ended.
         at: Timestamp,
     },
-    /// Every node has it.
+    /// All nodes have been updated.
     Finished {
-        /// When that happened.
+        /// The completion time.
         at: Timestamp,
     },
 }
@@ -162,38 +162,38 @@ pub enum RolloutState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RolloutChange {
-    /// It is a node's turn. Its leader says so.
+    /// The leader starts the update of a node.
     Begin {
         /// The node that the change concerns.
         node: NodeId,
     },
-    /// A node has done what it had to.
+    /// A node has completed a stage.
     Pass {
         /// The node that the change concerns.
         node: NodeId,
-        /// What it has done.
+        /// The completed stage.
         stage: RolloutStage,
-        /// Groups that stand on what was replaced.
+        /// The groups that depend on replaced files.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         tries: BTreeSet<GroupName>,
-        /// What is left to be done by somebody, in sentences.
+        /// Follow-up tasks for the administrator, one sentence each.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         remarks: BTreeSet<String>,
     },
-    /// There is nothing to be done on it: it has everything already.
+    /// A node is already up to date.
     Skip {
         /// The node that the change concerns.
         node: NodeId,
     },
-    /// It could not.
+    /// A node has failed a stage.
     Fail {
         /// The node that the change concerns.
         node: NodeId,
-        /// What, and why.
+        /// The stage and reason of the failure.
         #[serde(flatten)]
         failure: RolloutFailure,
     },
-    /// Every node has it. Its leader says so.
+    /// The leader reports that all nodes have been updated.
     Finish,
 }
 
@@ -201,22 +201,22 @@ pub enum RolloutChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RolloutControl {
-    /// No other node is begun.
+    /// Do not start another node.
     Pause,
-    /// It goes on; the node that failed is tried again.
+    /// Continue, and retry the node that failed.
     Resume,
-    /// It ends; the node whose turn it is goes back.
+    /// End the rollout, and roll back the current node.
     Abort,
 }
 
-/// What a rollout has replaced on a node, kept there, so that it can be put back.
+/// A node's local record of what a rollout has replaced, for use in a rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutJournal {
     /// The rollout that the journal belongs to.
     pub rollout: RolloutId,
-    /// What was at these paths before it came.
+    /// The previous state of each replaced path.
     pub files: BTreeMap<AbsolutePath, FileBefore>,
-    /// The packages that were installed in another version, or not at all.
+    /// The previous version of each package; `None` if it was not installed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub packages: BTreeMap<String, Option<PackageVersion>>,
 }
@@ -224,31 +224,31 @@ pub struct RolloutJournal {
 /// The former content of a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileBefore {
-    /// What it held; nothing: there was nothing.
+    /// The content; `None` if the path did not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<Content>,
     /// Permissions, as in chmod(1).
     #[serde(default)]
     pub mode: u32,
-    /// Its owner.
+    /// The user id of the owner.
     #[serde(default)]
     pub uid: u32,
-    /// Its group.
+    /// The group id.
     #[serde(default)]
     pub gid: u32,
-    /// What else the file system kept of it (xattr(7)), base64.
+    /// The extended attributes (xattr(7)), in base64.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
 }
 
 impl RolloutRecord {
-    /// Whether it is over, and another one may begin.
+    /// Whether the rollout has finished or was aborted, so that another one may start.
     #[must_use]
     pub fn is_over(&self) -> bool {
         matches!(self.state, RolloutState::Aborted { .. } | RolloutState::Finished { .. })
     }
 
-    /// Whether this node gives away what it has, and gets nothing, because of its turn.
+    /// Whether the rollout currently keeps this node drained.
     #[must_use]
     pub fn drains(&self, node: NodeId) -> bool {
         let drained = |turn: &RolloutTurn| {
@@ -257,16 +257,16 @@ impl RolloutRecord {
         self.turn.as_ref().is_some_and(drained)
     }
 
-    /// Whether this node is to have the target, and not the present baseline.
+    /// Whether this node should match the rollout's target instead of the current baseline.
     #[must_use]
     pub fn has_target(&self, node: NodeId) -> bool {
-        let comes_to_it = |turn: &RolloutTurn| {
+        let has_begun_applying = |turn: &RolloutTurn| {
             use RolloutStage::{Applying, Probing, Restarting, Soaking};
             turn.node == node && matches!(turn.stage, Applying | Restarting | Probing | Soaking)
         };
         self.target.is_some()
             && !matches!(self.state, RolloutState::Aborted { .. })
-            && (self.done.contains(&node) || self.turn.as_ref().is_some_and(comes_to_it))
+            && (self.done.contains(&node) || self.turn.as_ref().is_some_and(has_begun_applying))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The replicated state: what every node knows once it has applied the same commands.
+//! The replicated state, which is identical on all nodes that have applied the same commands.
 
 use super::{
     CopyStage, GroupRecord, NodeIntent, NodeMeans, Outcome, PROTOCOL, ProtocolRange, ReadinessRecord,
@@ -20,105 +20,108 @@ pub struct ClusterState {
     /// Absent until the founding command is applied.
     #[serde(default)]
     pub cluster: Option<ClusterRecord>,
-    /// Accepted changes so far.
+    /// The number of accepted changes.
     #[serde(default)]
     pub revision: Revision,
-    /// The revision of the latest change that somebody asked for. What nodes write of themselves comes
-    /// after it, and is nothing that anybody's file could run over.
+    /// The revision of the latest change requested by a user. Later revisions are automatic writes by nodes, which
+    /// applying a configuration cannot overwrite.
     #[serde(default)]
     pub requested: Revision,
-    /// The highest node id ever given.
+    /// The highest node id ever assigned.
     #[serde(default)]
     pub last_node: NodeId,
     /// The members.
     #[serde(default)]
     pub nodes: BTreeMap<NodeId, NodeRecord>,
-    /// Members that vote, and run and read nothing. Apart from the others, so that whatever is said of nodes is not
-    /// said of them; their numbers, names, addresses and certificates are nobody else's.
+    /// Members that vote, but run no groups and cannot read the database. They are stored separately so that logic
+    /// about nodes does not apply to them. Their ids, names, addresses and certificates are unique among all members.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub witnesses: BTreeMap<NodeId, NodeRecord>,
-    /// Former members; their certificates stay refused for ever.
+    /// Former members. Their certificates are rejected permanently.
     #[serde(default)]
     pub evicted: BTreeMap<NodeId, EvictedRecord>,
-    /// Join tokens: open, and used or expired ones for as long as their refusal is explained.
+    /// Join tokens. Used and expired ones are kept for a while, so that their rejection can be explained.
     #[serde(default)]
     pub tokens: BTreeMap<TokenId, TokenRecord>,
     /// Credentials of administrators other than root on a node.
     #[serde(default)]
     pub credentials: BTreeMap<CredentialName, CredentialRecord>,
-    /// How often all sessions of browsers were ended. A session is good while this is what it began with.
+    /// The number of times that all browser sessions were invalidated. A session is valid while this equals its value
+    /// at sign-in.
     #[serde(default, skip_serializing_if = "is_default")]
     pub session_epoch: u64,
-    /// What the administrator asked for. Shared, as its text is: a state is copied at every change.
+    /// The desired state. It is shared, like its source text, because the state is cloned on every change.
     #[serde(default)]
     pub spec: Arc<ClusterSpec>,
-    /// The text that said so, byte for byte, comments included: what `export` prints.
+    /// The source text of the cluster configuration, byte for byte and with comments, as printed by `export`.
     #[serde(default)]
     pub declaration: Arc<str>,
-    /// Whose groups are, and what is wanted of them.
+    /// The owners and desired state of each group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<GroupName, GroupRecord>,
-    /// The highest generation that was ever given for any group.
+    /// The highest generation ever assigned to any group.
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_generation: Generation,
     /// The revision of the last change of any ownership.
     #[serde(default, skip_serializing_if = "is_default")]
     pub owned_as_of: Revision,
-    /// Attributes of the whole cluster that agents keep, such as the name of a database's primary.
+    /// Cluster-wide attributes set by agents, such as the name of a database's primary.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
     /// The state of the fence devices, by the node that they fence. Since protocol 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fencing: BTreeMap<NodeId, super::FencingRecord>,
-    /// Nothing is started, stopped or moved.
+    /// Maintenance mode: nothing is started, stopped or moved.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: bool,
-    /// The profile with the longer lease, after a change of profile, until all leases of the former one
-    /// have ended.
+    /// After a profile change, the profile with the longer lease. It is cleared once all leases of the previous profile
+    /// have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub longest_profile: Option<Profile>,
-    /// What nodes are measured by: the present baseline last, before it those that one can go back to. Shared,
-    /// as these are the largest part.
+    /// The baselines, oldest first. The last is the current one, and the others are available for rollback. They are
+    /// shared because they are the largest part of the state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub baselines: Vec<Arc<SignedBaseline>>,
-    /// Who may sign baselines, by name.
+    /// The authorized baseline signers, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub signers: BTreeMap<String, SignerRecord>,
-    /// What subjects were seen to use while they ran, by name: files that no reading of programs and scripts
-    /// tells of.
+    /// The files that each subject was observed to use at run time, which static analysis of programs and scripts does
+    /// not find.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub uses: BTreeMap<String, Arc<BTreeSet<AbsolutePath>>>,
-    /// The rollout that is under way, or the last one.
+    /// The rollout in progress, or the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutRecord>,
-    /// The latest requests with their outcomes, oldest first, so that a retry is answered and not repeated.
+    /// The latest requests with their outcomes, oldest first, so that a retry gets the same response and is not applied
+    /// twice.
     #[serde(default)]
     pub recent: VecDeque<(RequestId, Outcome)>,
-    /// Only in the file of a witness: all of this in JSON, encrypted with a key that only data nodes have; base64.
+    /// Only in a witness's database: the whole state as JSON, encrypted with a key that only data nodes have; base64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealed: Option<Arc<str>>,
 }
 
-/// The version in force.
+/// The protocol version in effect.
 ///
-/// It is no record of its own: a version is in force as soon as one member speaks no older one. The first release reads
-/// and keeps the range that each member speaks, and refuses members that have no version in common with all others.
+/// It is not stored separately: a version is in effect as soon as it is the minimum of one member. This works with the
+/// first release, which stores each member's protocol range and rejects members that share no version with all others.
 impl ClusterState {
-    /// Whether every member reads, keeps and understands what `version` brought. Ask this before anything that the
-    /// first release does not have is stored, sent or assumed, new defaults included.
+    /// Whether every member understands and preserves the features of protocol `version`. Check this before storing,
+    /// sending or assuming anything that the first release lacks, including new defaults.
     #[must_use]
     pub fn speaks(&self, version: u32) -> bool {
         version <= self.version()
     }
 
-    /// The version in force. `steadfast cluster upgrade` raises it; it never falls.
+    /// The protocol version in effect. `steadfast cluster upgrade` raises it, and it never decreases.
     #[must_use]
     pub fn version(&self) -> u32 {
         let members = self.nodes.values().filter(|member| member.confirmed);
         members.map(|member| member.protocol.min).max().unwrap_or(PROTOCOL.min)
     }
 
-    /// The versions that a member with this software speaks: none that is older than the one in force.
+    /// The protocol range that a member with this software advertises. It excludes versions older than the one in
+    /// effect.
     #[must_use]
     pub fn spoken(&self) -> ProtocolRange {
         ProtocolRange { min: self.version().max(PROTOCOL.min), max: PROTOCOL.max }
@@ -126,13 +129,13 @@ impl ClusterState {
 }
 
 impl ClusterState {
-    /// Whether nobody has asked for a change since this revision.
+    /// Whether no user has requested a change since `revision`.
     #[must_use]
     pub fn unchanged_since(&self, revision: Revision) -> bool {
         (self.requested..=self.revision).contains(&revision)
     }
 
-    /// What a node may run under its lease.
+    /// The groups that a node may run under its lease, with their generations.
     #[must_use]
     pub fn copies_of(&self, node: NodeId) -> BTreeMap<GroupName, Generation> {
         let held = self.groups.iter().filter_map(|(name, record)| {
@@ -142,26 +145,26 @@ impl ClusterState {
         held.collect()
     }
 
-    /// Of these, the groups that follow at once on another ownership of theirs.
+    /// The node's groups whose ownership directly follows a previous one (see [`super::CopyRecord::follows`]).
     #[must_use]
     pub fn following(&self, node: NodeId) -> BTreeSet<GroupName> {
         let follows = |record: &GroupRecord| record.copies.get(&node).is_some_and(|copy| copy.follows);
         self.groups.iter().filter(|(_, record)| follows(record)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// The member of this name.
+    /// Looks up a node by name.
     #[must_use]
     pub fn node_named(&self, name: &NodeName) -> Option<(NodeId, &NodeRecord)> {
         self.nodes.iter().find(|(_, node)| node.name == *name).map(|(id, node)| (*id, node))
     }
 
-    /// Whether a device can switch a node off.
+    /// Whether the node has a fence device.
     #[must_use]
     pub fn has_fence(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|record| !self.spec.fence(&record.name).is_empty())
     }
 
-    /// The third vote that is kept in a place, with its number as a voter.
+    /// The file share, disk or cloud witness, with its id as a voter.
     #[must_use]
     pub fn vote_place(&self) -> Option<(NodeId, &VotePlace)> {
         self.witnesses.iter().find_map(|(id, record)| Some((*id, record.place.as_ref()?)))
@@ -172,20 +175,20 @@ impl ClusterState {
         self.nodes.iter().chain(&self.witnesses).map(|(id, member)| (*id, member))
     }
 
-    /// The node or witness of this name.
+    /// Looks up a node or witness by name.
     #[must_use]
     pub fn member_named(&self, name: &NodeName) -> Option<(NodeId, &NodeRecord)> {
         self.members().find(|(_, member)| member.name == *name)
     }
 
-    /// The node or witness of this number, to be changed.
+    /// Looks up a node or witness by id, for modification.
     pub fn member_mut(&mut self, id: NodeId) -> Option<&mut NodeRecord> {
         self.nodes.get_mut(&id).or_else(|| self.witnesses.get_mut(&id))
     }
 }
 
 impl ClusterState {
-    /// By what a node is measured: the target of a rollout that has come to it, else the present baseline.
+    /// The baseline that applies to a node: the target of a rollout that has reached it, otherwise the current one.
     #[must_use]
     pub fn baseline_of(&self, node: NodeId) -> Option<&Arc<SignedBaseline>> {
         let target = self.rollout.as_ref().filter(|rollout| rollout.has_target(node) && !rollout.is_over());
@@ -194,7 +197,7 @@ impl ClusterState {
 }
 
 impl NodeRecord {
-    /// Why a resource type cannot be used on it; nothing: it can, as far as is known.
+    /// The reason why a resource type is unavailable on the node; `None` if no problem is known.
     #[must_use]
     pub fn type_problem(&self, kind: &TypeName) -> Option<&TypeProblem> {
         self.types.get(kind)?.as_ref()
@@ -204,62 +207,62 @@ impl NodeRecord {
 /// The identity of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterRecord {
-    /// Drawn at `init`.
+    /// Generated by `init`.
     pub id: ClusterId,
-    /// Given at `init`.
+    /// The name passed to `init`.
     pub name: ClusterName,
-    /// When it was formed.
+    /// The time when the cluster was formed.
     pub formed: Timestamp,
-    /// The cluster's certificate authority, PEM.
+    /// The certificate of the cluster CA, PEM.
     pub ca_certificate: String,
-    /// The authority's private key, PEM. Held by every member, so that any of them can admit.
+    /// The private key of the cluster CA, PEM. Every node has it, so that any of them can admit a new member.
     pub ca_key: Secret,
-    /// Key of the heartbeat datagrams' authentication, base64 of 32 bytes.
+    /// The key that authenticates heartbeat datagrams: 32 bytes in base64.
     pub heartbeat_key: Secret,
 }
 
 /// A member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// Its name.
+    /// The node name.
     pub name: NodeName,
-    /// Where it serves: one endpoint per network, in the order of its `networks`.
+    /// The endpoints on which the node listens: one per network, in the order of its `networks`.
     pub endpoints: Vec<Endpoint>,
-    /// SHA-256 of its certificate (DER), in hexadecimal: the one certificate it may act with.
+    /// The SHA-256 of its certificate (DER), in hexadecimal. No other certificate is accepted for this member.
     pub certificate: String,
-    /// What it speaks.
+    /// The supported protocol versions.
     pub protocol: ProtocolRange,
-    /// What it runs.
+    /// The software version.
     pub software: SoftwareVersion,
-    /// When it was admitted.
+    /// The time of admission.
     pub joined: Timestamp,
-    /// Whether its join has completed; until then its token is not used up, and a new join with
-    /// that token replaces it.
+    /// Whether the join has completed. Until then the token is not consumed, and a new join with the same token
+    /// replaces this record.
     pub confirmed: bool,
-    /// The token it came with, while unconfirmed.
+    /// The join token, while the member is unconfirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<TokenId>,
-    /// The life of its daemon that the cluster last accepted.
+    /// The incarnation that the cluster last accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<Incarnation>,
-    /// How the resource types stand on it, as it says itself: of each registered type, that it can be
-    /// used or why not; of the others that the desired state uses, why not. What is not named here can be
-    /// used, or the node has not found out yet.
+    /// The availability of resource types, as reported by the node. Registered plug-in types are listed with or without
+    /// a problem; other configured types only if they have one. An unlisted type is available or has not been checked
+    /// yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub types: BTreeMap<TypeName, Option<TypeProblem>>,
-    /// What the administrator wants of it.
+    /// The desired state, as set by the administrator.
     #[serde(default, skip_serializing_if = "NodeIntent::is_active")]
     pub intent: NodeIntent,
-    /// What guards what it runs, as it says itself.
+    /// The protection mechanisms, as reported by the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub means: NodeMeans,
-    /// How its components stand beside the baseline, as it says itself.
+    /// The comparison of its components with the baseline, as reported by the node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness: ReadinessRecord,
-    /// Its attributes that agents keep and that outlive its restarts.
+    /// Persistent node attributes set by agents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// Only of a witness that is no program: where its vote is kept.
+    /// Only for a file share, disk or cloud witness: the location of its vote record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<VotePlace>,
 }
@@ -267,9 +270,9 @@ pub struct NodeRecord {
 /// The reason for which a resource type cannot be used on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeProblem {
-    /// In a sentence or two.
+    /// One or two sentences.
     pub reason: String,
-    /// The number of the event that told of it there, if one did.
+    /// The id of the event that reported the problem on the node, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<u32>,
 }
@@ -277,15 +280,15 @@ pub struct TypeProblem {
 /// A former member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EvictedRecord {
-    /// The name it had.
+    /// The former node name.
     pub name: NodeName,
-    /// The certificate it had.
+    /// The fingerprint of its certificate.
     pub certificate: String,
-    /// When it was evicted.
+    /// The time of the eviction.
     pub at: Timestamp,
-    /// Who evicted the node.
+    /// The actor that evicted the node.
     pub by: String,
-    /// What guarded what it ran.
+    /// The protection mechanisms that the node had.
     #[serde(default, skip_serializing_if = "is_default")]
     pub means: NodeMeans,
 }
@@ -295,39 +298,39 @@ pub struct EvictedRecord {
 pub struct TokenRecord {
     /// BLAKE3 of the secret, hexadecimal.
     pub secret_hash: String,
-    /// The only node that may use it; absent until its first user binds it.
+    /// The only node that may use the token; `None` until the first use binds it.
     pub node: Option<NodeName>,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// Who made the token.
+    /// The actor that created the token.
     pub by: String,
-    /// From when on it is refused.
+    /// The expiry time.
     pub expires: Timestamp,
-    /// Who used it up, and when.
+    /// The node that consumed the token, and when.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used: Option<(NodeName, Timestamp)>,
-    /// It admits a witness, and nothing else.
+    /// The token admits only a witness.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub witness: bool,
 }
 
-/// The rights of a person or a program. Each role includes those before it.
+/// The privileges of a user or a program. Each role includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
-    /// Reads everything that holds no secret. Since protocol 2.
+    /// Can read everything that contains no secret. Since protocol 2.
     Viewer,
-    /// Also moves, starts and stops groups, and drains and repairs nodes. Since protocol 2.
+    /// Can also move, start and stop groups, and drain and repair nodes. Since protocol 2.
     Operator,
-    /// Everything.
+    /// Has all privileges.
     Administrator,
 }
 
 impl Role {
-    /// All roles, the weakest first.
+    /// All roles, least privileged first.
     pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Administrator];
 
-    /// The word in commands and JSON.
+    /// The keyword in commands and JSON.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -357,15 +360,15 @@ pub enum CredentialKind {
 /// An administrator's credential.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CredentialRecord {
-    /// How it is proven.
+    /// The authentication method.
     pub kind: CredentialKind,
-    /// What it permits.
+    /// The role that the credential grants.
     pub role: Role,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// Who made the credential.
+    /// The actor that created the credential.
     pub by: String,
-    /// From when on it is refused.
+    /// The expiry time.
     pub expires: Option<Timestamp>,
 }
 

@@ -1,24 +1,24 @@
-//! The storage in reach of a node's programs, and whether other machines can write to it as well.
+//! The storage accessible to a node's programs, and whether other machines can also write to it.
 //!
-//! A program that a lease gate cuts off from the network can still write to its disks. That does harm only where
-//! another machine uses the same storage.
+//! A program that a lease gate isolates from the network can still write to its disks. That is harmful only if another
+//! machine uses the same storage.
 
 use super::ClusterState;
 use crate::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The storage in reach of a node's programs, as the node reports it. Since protocol 2.
+/// The storage accessible to a node's programs, as reported by the node. Since protocol 2.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StorageReach {
-    /// Identities of disks on which this node has a file system mounted, or its swap space.
+    /// Identifiers of the disks on which the node has a mounted file system or swap space.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub used: BTreeSet<String>,
-    /// Identities of its other disks.
+    /// Identifiers of the node's other disks.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unused: BTreeSet<String>,
-    /// Storage that other machines can write to, or may: `/srv (nfs4)`, `/dev/vdb (no serial number)`.
+    /// Storage that other machines can or might write to: `/srv (nfs4)`, `/dev/vdb (no serial number)`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub shared: BTreeSet<String>,
 }
@@ -32,8 +32,8 @@ impl StorageReach {
             || disks.any(|disk| !other.used.contains(disk) && !other.unused.contains(disk))
     }
 
-    /// A disk of this node that another node has too. One on which both have a file system mounted is two disks with
-    /// the same name, as hypervisors give them: a single one would have been destroyed by that.
+    /// Returns a disk that both nodes can access. An identifier that is mounted on both is taken to be two disks that a
+    /// hypervisor named identically, because mounting a single disk twice would already have corrupted it.
     fn common_disk(&self, other: &Self) -> Option<&String> {
         let of_unused =
             self.unused.iter().find(|disk| other.used.contains(*disk) || other.unused.contains(*disk));
@@ -42,22 +42,22 @@ impl StorageReach {
 }
 
 impl ClusterState {
-    /// The storage in reach of a node that other machines may write to as well, in words; none: all of it is the node's
-    /// own, as far as all members have reported theirs.
+    /// Describes storage of a node that other machines may also write to. Returns `None` only if all members have
+    /// reported their storage and all of this node's is local.
     #[must_use]
     pub fn shared_storage(&self, node: NodeId) -> Option<String> {
         let member = self.nodes.get(&node).map(|member| (&member.name, &member.means));
-        let former = || self.evicted.get(&node).map(|gone| (&gone.name, &gone.means));
+        let former = || self.evicted.get(&node).map(|evicted| (&evicted.name, &evicted.means));
         let (name, means) = member.or_else(former)?;
         let unreported = |name| Some(format!("{name} has not reported its storage yet"));
         let Some(own) = &means.storage else { return unreported(name) };
         if let Some(first) = own.shared.first() {
-            return Some(format!("other machines can write to {first} too"));
+            return Some(format!("other machines can also write to {first}"));
         }
         for (_, other) in self.nodes.iter().filter(|(id, other)| **id != node && other.confirmed) {
             let Some(storage) = &other.means.storage else { return unreported(&other.name) };
             if let Some(disk) = own.common_disk(storage) {
-                return Some(format!("{} has the disk {disk} too", other.name));
+                return Some(format!("{} also has access to disk {disk}", other.name));
             }
         }
         None
@@ -75,10 +75,10 @@ mod tests {
 
     #[test]
     fn a_disk_that_two_nodes_have_is_shared_unless_both_have_mounted_it() {
-        let common = |one: &StorageReach, other: &StorageReach| one.common_disk(other).cloned();
+        let common = |first: &StorageReach, other: &StorageReach| first.common_disk(other).cloned();
         let (system, lun) = ("QEMU_QM00001".to_owned(), "naa.60014".to_owned());
         let (own, with_lun) = (reach(&[&system], &[], &[]), reach(&[&system], &[&lun], &[]));
-        assert_eq!(common(&own, &own), None, "virtual machines name their disks alike");
+        assert_eq!(common(&own, &own), None, "hypervisors give different disks the same identifier");
         assert_eq!(common(&with_lun, &own), None);
         assert_eq!(common(&with_lun, &with_lun).as_ref(), Some(&lun));
         let mounted = reach(&[&system, &lun], &[], &[]);

@@ -1,4 +1,4 @@
-//! Versions: of stored documents, of the protocol between nodes, of the software.
+//! Versions of stored documents, of the protocol between nodes, and of the software.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -7,16 +7,16 @@ use std::fmt;
 /// The version that this software writes into every stored document.
 pub const DOCUMENT_VERSION: u32 = 1;
 
-/// A stored document with its version in front: `{"version":1,"body":{…}}`.
+/// A stored document in its version envelope: `{"version":1,"body":{…}}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versioned<T> {
-    /// The version its writer wrote.
+    /// The document version of the writer.
     pub version: u32,
     /// The document.
     pub body: T,
 }
 
-/// The stored bytes are not a document of the expected type.
+/// An error from decoding a stored document. The messages must not change: the state machine stores them in rejections.
 #[derive(Debug, thiserror::Error)]
 pub enum UnreadableDocument {
     /// Written by a newer version of the software.
@@ -28,16 +28,16 @@ pub enum UnreadableDocument {
         /// The version found.
         found: u32,
     },
-    /// Not the expected document at all.
+    /// The bytes are not a document of the expected type.
     #[error("not a Steadfast document: {0}")]
     Malformed(#[from] serde_json::Error),
 }
 
 impl<T: Serialize> Versioned<T> {
-    /// The document as bytes, in this software's version.
+    /// Encodes a document with this software's document version.
     ///
     /// # Panics
-    /// Never: no stored type has a map with keys that are not texts, the only thing JSON cannot write.
+    /// Never: serialization fails only for map keys that JSON cannot represent, and no stored type has those.
     #[must_use]
     pub fn encode(body: T) -> Vec<u8> {
         serde_json::to_vec(&Self { version: DOCUMENT_VERSION, body }).expect("stored types are JSON")
@@ -45,13 +45,12 @@ impl<T: Serialize> Versioned<T> {
 }
 
 impl<T: DeserializeOwned> Versioned<T> {
-    /// Reads a document of this or an older version.
+    /// Decodes a document of this or an older version.
     ///
     /// # Errors
-    /// [`UnreadableDocument`]: the bytes are of a newer version, or of something else.
+    /// [`DocumentError`] if the bytes have a newer version or are not a document of this type.
     pub fn decode(bytes: &[u8]) -> Result<T, UnreadableDocument> {
-        /// Reads the version alone, so that a newer document is named as such even where its body
-        /// could not be read.
+        /// Reads only the version, so that a newer document is reported as such even if its body cannot be parsed.
         #[derive(Deserialize)]
         struct Head {
             version: u32,
@@ -64,33 +63,33 @@ impl<T: DeserializeOwned> Versioned<T> {
     }
 }
 
-/// The protocol versions this software speaks with its peers, and stores.
+/// The protocol versions that this software supports, for peer communication and stored data.
 ///
-/// Each release also speaks the protocols of earlier releases, so that a cluster can be upgraded node by node.
-/// [`ClusterState::version`](super::ClusterState::version) returns the one in force.
+/// Each release also supports the protocols of earlier releases, so that a cluster can be upgraded node by node.
+/// [`ClusterState::version`](super::ClusterState::version) returns the one in effect.
 ///
 /// * 1: commit `8ddd5df4a6c5`.
 /// * 2: commit `00fff8506c49`.
 /// * 3: this release.
 pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 3 };
 
-/// A range of protocol versions, both ends included.
+/// An inclusive range of protocol versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtocolRange {
-    /// The oldest spoken.
+    /// The oldest supported version.
     pub min: u32,
-    /// The newest spoken.
+    /// The newest supported version.
     pub max: u32,
 }
 
 impl ProtocolRange {
-    /// The newest version of this range, and no older one.
+    /// Returns a range that contains only the newest version of this one.
     #[must_use]
     pub fn newest(self) -> Self {
         Self { min: self.max, max: self.max }
     }
 
-    /// The newest version that both speak.
+    /// The newest version in both ranges.
     #[must_use]
     pub fn common(self, other: Self) -> Option<u32> {
         let newest = self.max.min(other.max);
@@ -109,7 +108,7 @@ impl fmt::Display for ProtocolRange {
     }
 }
 
-/// A version of the software, as its package calls it. Compared for equality only.
+/// The package version of the software. It is only compared for equality.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SoftwareVersion(pub String);
@@ -147,6 +146,6 @@ mod tests {
         assert_eq!(range(1, 2).common(range(2, 3)), Some(2));
         assert_eq!(range(1, 1).common(range(2, 3)), None);
         assert_eq!(range(1, 5).common(range(2, 3)), Some(3));
-        assert_eq!(range(3, 1).common(range(1, 3)), None, "a reversed range speaks nothing");
+        assert_eq!(range(3, 1).common(range(1, 3)), None, "a reversed range is empty");
     }
 }

@@ -1,18 +1,19 @@
-//! A third vote in a place that runs no code: a directory that both nodes mount, or an object in an object store.
+//! A tiebreaker that runs no code, such as a file share witness (a directory) or a cloud witness (an S3 object).
 
 use crate::AbsolutePath;
 use serde::{Deserialize, Serialize};
 
-/// The place of a third vote, and the record in it that counts.
+/// The location of a tiebreaker, and the identity of its valid vote record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VotePlace {
-    /// The place, such as `dir:/mnt/nas/steadfast` or `s3:https://host/bucket/key`.
+    /// The location, such as `dir:/mnt/nas/steadfast` or `s3:https://host/bucket/key`.
     pub at: String,
-    /// A file on each node with the keys of an object store.
+    /// The path of a file on each node that contains the access keys of the object store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<AbsolutePath>,
-    /// Name of the record, drawn at random when the place was set. A record with another name has no vote.
+    /// The name of the record, generated randomly when the tiebreaker was set. A record with another name has no vote.
     pub record: String,
-    /// Number of the record, which is raised from time to time. A record with a lower one is an old copy, without a vote.
+    /// The sequence number of the record, which is raised periodically. A record with a lower number is an outdated
+    /// copy and has no vote.
     pub number: u64,
 }

@@ -1,4 +1,4 @@
-//! Values of the types around bundles.
+//! Samples of the bundle types.
 
 use super::{Samples, at};
 use model::stored::{

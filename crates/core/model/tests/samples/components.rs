@@ -1,4 +1,4 @@
-//! Values of the types around components.
+//! Samples of the component and baseline types.
 
 use super::{Samples, at, node_name};
 use model::stored::{

@@ -1,4 +1,4 @@
-//! Values of what is stored of groups.
+//! Samples of the group records.
 
 use super::{Samples, at, node_name};
 use model::desired::{Exclusive, Profile};
@@ -208,7 +208,7 @@ pub(super) fn rejections() -> Vec<Rejection> {
     ]
 }
 
-/// What a cluster knows of one group.
+/// The records of a cluster with one group.
 pub(super) fn group_records() -> BTreeMap<GroupName, GroupRecord> {
     BTreeMap::from([(group(), GroupRecord::samples().remove(1))])
 }

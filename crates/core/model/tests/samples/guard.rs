@@ -1,4 +1,4 @@
-//! Values of the guard's files.
+//! Samples of the package guard's files.
 
 use super::{Samples, at, node_name};
 use model::stored::{

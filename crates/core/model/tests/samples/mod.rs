@@ -1,4 +1,4 @@
-//! Values of every stored type: each variant, and each optional field with and without.
+//! Samples of every stored type: each variant, and each optional field both set and unset.
 
 mod bundles;
 mod components;

@@ -1,4 +1,4 @@
-//! Every policy, said: each field, and each kind of condition and effect.
+//! Samples of policies that cover every field and every kind of condition and effect.
 
 use model::desired::{
     AnyOf, Clones, Date, Day, Effect, FoundTwice, GroupPolicy, Limit, OnFail, Place, ResourcePolicy, Rule,

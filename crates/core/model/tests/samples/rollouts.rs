@@ -1,4 +1,4 @@
-//! Values of rollouts.
+//! Samples of the rollout types.
 
 use super::{Samples, at, components};
 use model::stored::{
