@@ -1,32 +1,31 @@
 /* SPDX-License-Identifier: MIT OR Apache-2.0
  *
- * Native plug-ins of Steadfast: resource types in a shared library.
+ * The interface of native Steadfast plug-ins, which implement resource types in a shared library.
  *
- * A library exports one function, steadfast_plugin_startup, and hands out a table of types. Each library
- * is loaded into a process of its own (steadfast-plugin-host): what it breaks is its own.
+ * A library exports one function, steadfast_plugin_startup, which returns a table of types. Each library is
+ * loaded into its own process (steadfast-plugin-host), so a fault in it affects no other library.
  *
  * Rules
- *   - Every structure but steadfast_parameter_value begins with its size. A later version of this header
- *     only appends members, and what lies beyond the given size is not read. In an array of structures
- *     all have the same size.
- *   - Texts are UTF-8 and end with a zero byte. Whoever hands one out keeps it until the call returns,
- *     except in the tables, which live as long as the library. A library is never unloaded.
- *   - Each resource has a thread, and all its calls come from it, one after the other, with one
- *     exception: terminate comes from another thread while a call has not returned. Calls for different
- *     resources come at the same time.
- *   - Whatever a library starts is found again from the parameters alone: its process may be replaced at
- *     any moment, and its successor only opens the resource again and looks.
- *   - is_alive also answers whether the resource runs at all, whoever started it: STEADFAST_NOT_RUNNING
- *     is as good an answer as STEADFAST_OK. It changes nothing.
- *   - offline of what does not run is done.
- *   - A call that is not back at its deadline costs the library its process: the host says that it timed
- *     out, and ends. Foreign code cannot be stopped by itself: a thread that is ended from outside
- *     leaves its locks locked and its memory half written, and one that is left running may come back
- *     after another call has taken its place. Only the end of the process ends it surely. A new host is
- *     started for what the library serves, and the resource that hung is not asked again by it.
- *   - Standard output and standard error are kept as the output of the plug-in; standard input is
- *     empty. Other descriptors that the library has not opened are not its own. SIGPIPE is ignored:
- *     set it back in programs that you start.
+ *   - Every structure except steadfast_parameter_value starts with its size. Later versions of this header
+ *     only append members, and members beyond the given size are not read. All structures in an array have
+ *     the same size.
+ *   - Strings are UTF-8 and null-terminated. The side that passes a string keeps it valid until the call
+ *     returns. Strings in the tables must stay valid for the lifetime of the library, which is never unloaded.
+ *   - Each resource has its own thread, which makes all calls for it sequentially. The exception is terminate,
+ *     which is called from another thread while a call is still in progress. Calls for different resources
+ *     run concurrently.
+ *   - A library must be able to find whatever it started from the parameters alone. Its process may be
+ *     replaced at any time, and the new process only reopens the resource and checks it.
+ *   - is_alive is also the probe: it reports whether the resource is running, regardless of who started it.
+ *     Both STEADFAST_OK and STEADFAST_NOT_RUNNING are valid results. It must have no side effects.
+ *   - offline must succeed if the resource is not running.
+ *   - If a call misses its deadline, the host reports a timeout and exits. A single call cannot be stopped
+ *     safely: a cancelled thread leaves locks held and memory inconsistent, and an abandoned thread may
+ *     resume after another call has replaced it. Only exiting the process stops it reliably. A new host is
+ *     started for the library's resources, and it does not call the resource that hung again.
+ *   - Standard output and standard error are captured as the plug-in's output, and standard input is empty.
+ *     The library must not use other file descriptors that it did not open. SIGPIPE is ignored: restore its
+ *     default action in programs that you start.
  */
 #ifndef STEADFAST_PLUGIN_H
 #define STEADFAST_PLUGIN_H
@@ -48,24 +47,24 @@ extern "C" {
 #define STEADFAST_EXPORT
 #endif
 
-/* What a call returns. Anything else is a failure without a meaning. */
+/* The result of a call. Any other value is treated as an undefined failure. */
 typedef int32_t steadfast_status;
-#define STEADFAST_OK 0              /* done; of a look: it runs */
-#define STEADFAST_FAILED 1          /* it did not work */
-#define STEADFAST_ARGUMENTS 2       /* a parameter is wrong on this node */
-#define STEADFAST_UNIMPLEMENTED 3   /* this type has no such call; the same as a null pointer */
-#define STEADFAST_PERMISSION 4      /* a right is missing */
-#define STEADFAST_NOT_INSTALLED 5   /* something it needs is not installed here */
-#define STEADFAST_NOT_CONFIGURED 6  /* a parameter is wrong everywhere */
-#define STEADFAST_NOT_RUNNING 7     /* of a look: it does not run, and nothing of it is left;
-                                       of offline and terminate the same as STEADFAST_OK */
+#define STEADFAST_OK 0              /* success; for a health check: the resource is running */
+#define STEADFAST_FAILED 1          /* generic failure */
+#define STEADFAST_ARGUMENTS 2       /* a parameter is invalid on this node */
+#define STEADFAST_UNIMPLEMENTED 3   /* the type does not implement the call; the same as a null pointer */
+#define STEADFAST_PERMISSION 4      /* insufficient privileges */
+#define STEADFAST_NOT_INSTALLED 5   /* a dependency is not installed on this node */
+#define STEADFAST_NOT_CONFIGURED 6  /* a parameter is invalid on every node */
+#define STEADFAST_NOT_RUNNING 7     /* for a health check: the resource is completely stopped;
+                                       for offline and terminate: the same as STEADFAST_OK */
 
 typedef struct steadfast_parameter_value {
     const char *name;
     const char *value;
 } steadfast_parameter_value;
 
-/* A resource, as open gets it. */
+/* A resource, as passed to open. */
 typedef struct steadfast_resource {
     uint32_t size;
     const char *group;
@@ -75,42 +74,42 @@ typedef struct steadfast_resource {
     size_t parameters_count;
 } steadfast_resource;
 
-/* What the host offers. It lives as long as the process, and its functions may be called from any
- * thread at any time. */
+/* The services of the host. The structure is valid for the lifetime of the process, and its functions may be
+ * called from any thread at any time. */
 typedef struct steadfast_host {
     uint32_t size;
     uint32_t abi_oldest;
     uint32_t abi_newest;
-    /* A line for the log of this resource; resource may be null. */
+    /* Writes a line to the log of a resource; resource may be null. */
     void (*log)(const char *resource, const char *text);
-    /* The resource failed, now: it will be looked at without waiting for the next interval.
-     * group and name as open got them. */
+    /* Reports that a resource has just failed, which triggers an immediate health check.
+     * group and name are the values passed to open. */
     void (*failed)(const char *group, const char *name, const char *text);
 } steadfast_host;
 
 typedef struct steadfast_parameter {
     uint32_t size;
     const char *name;
-    const char *summary;       /* a line; may be null */
+    const char *summary;       /* one line; may be null */
     const char *default_value; /* may be null */
     int32_t required;
 } steadfast_parameter;
 
-/* What open hands out, and every other call gets back. The host never looks into it; it may be null. */
+/* Returned by open and passed to every other call. It is opaque to the host and may be null. */
 typedef void *steadfast_handle;
 
-/* Fills text, of text_size bytes with the zero byte, with the reason, where the call did not work. */
+/* On failure, writes the reason to text, which holds text_size bytes including the null terminator. */
 typedef steadfast_status (*steadfast_call)(steadfast_handle handle, char *text, size_t text_size);
 
 typedef struct steadfast_type {
     uint32_t size;
-    const char *name;    /* in the declarative file: lower case letters, digits and - */
+    const char *name;    /* as used in the cluster configuration: lower case letters, digits and - */
     const char *version;
     const char *summary;
     const steadfast_parameter *parameters;
     size_t parameters_count;
 
-    /* Required. open touches nothing yet; one that did not return STEADFAST_OK is not closed. */
+    /* Required. open must not act on the resource. close is called only if open returned STEADFAST_OK. */
     steadfast_status (*open)(const steadfast_resource *resource, steadfast_handle *handle,
                              char *text, size_t text_size);
     void (*close)(steadfast_handle handle);
@@ -119,7 +118,7 @@ typedef struct steadfast_type {
     steadfast_call looks_alive;
     steadfast_call is_alive;
 
-    /* May be null. terminate ends the resource at any price; control writes its answer into text. */
+    /* May be null. terminate stops the resource forcibly; control writes its response to text. */
     steadfast_call terminate;
     steadfast_call reserve;
     steadfast_call release;
@@ -130,23 +129,23 @@ typedef struct steadfast_type {
 
 typedef struct steadfast_plugin {
     uint32_t size;
-    uint32_t abi;        /* the version that the library speaks: one of the host's range */
+    uint32_t abi;        /* the ABI version that the library uses, within the host's range */
     const char *name;
     const char *version;
     const steadfast_type *const *types;
     size_t types_count;
 } steadfast_plugin;
 
-/* Called once, before anything else. The library picks a version from the host's range. If it knows
- * none of it, or cannot work, it returns null and fills text with the reason. */
+/* Called once, before any other function. The library selects an ABI version from the host's range. If it
+ * supports none of them or cannot initialize, it returns null and writes the reason to text. */
 typedef const steadfast_plugin *(*steadfast_plugin_startup_function)(const steadfast_host *host,
                                                                      char *text, size_t text_size);
 STEADFAST_EXPORT const steadfast_plugin *steadfast_plugin_startup(const steadfast_host *host, char *text,
                                                                   size_t text_size);
 
-/* Optional: the versions that the library can speak, oldest and newest. With them the host refuses a
- * library that is too old or too new by naming both ranges, and without running anything of it but its
- * constructors. Write STEADFAST_PLUGIN_ABI(1, 1) once, outside any function. */
+/* Optional: the oldest and newest ABI version that the library supports. With these, the host can reject an
+ * incompatible library, and report both ranges, without running any of its code except constructors.
+ * Write STEADFAST_PLUGIN_ABI(1, 1) once, outside any function. */
 extern STEADFAST_EXPORT const uint32_t steadfast_plugin_abi[2];
 #define STEADFAST_PLUGIN_ABI(oldest, newest) \
     STEADFAST_EXPORT const uint32_t steadfast_plugin_abi[2] = {(oldest), (newest)};

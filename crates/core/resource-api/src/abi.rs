@@ -1,120 +1,120 @@
-//! The C interface of native plug-ins, as Rust sees it: the mirror of `include/steadfast_plugin.h`,
-//! where everything is explained. Types alone; the calls are made by the plug-in host.
+//! The Rust declarations of the C interface of native plug-ins. They mirror `include/steadfast_plugin.h`, which
+//! documents the interface. This module has only types; the plug-in host makes the calls.
 
 use std::ffi::{c_char, c_void};
 
-/// The oldest version of the interface that this software speaks.
+/// The oldest ABI version that this software supports.
 pub const ABI_OLDEST: u32 = 1;
-/// The newest.
+/// The newest ABI version that this software supports.
 pub const ABI_NEWEST: u32 = 1;
 
 /// The function that a library exports.
 pub const STARTUP_SYMBOL: &str = "steadfast_plugin_startup";
-/// The two numbers that it may export besides: the versions that it can speak.
+/// The optional symbol with the oldest and newest ABI version that a library supports.
 pub const ABI_SYMBOL: &str = "steadfast_plugin_abi";
 
-/// How `steadfast-plugin-host` ends. What else there is, such as the end by a signal, is a crash.
+/// The exit codes of `steadfast-plugin-host`. Any other exit, such as by a signal, is a crash.
 pub mod exit {
-    /// The daemon said so, or is gone.
+    /// The daemon requested the exit or has disconnected.
     pub const DONE: u8 = 0;
-    /// The daemon cannot be understood.
+    /// The daemon violated the protocol.
     pub const PROTOCOL: u8 = 1;
-    /// It was started in a wrong way.
+    /// The command line is invalid.
     pub const USAGE: u8 = 2;
-    /// The library cannot be loaded; told before, by `LoadFailed`.
+    /// The library could not be loaded. The host sends `LoadFailed` first.
     pub const LOAD: u8 = 3;
-    /// The library's start-up failed; told before, by `LoadFailed`.
+    /// The library's startup function failed. The host sends `LoadFailed` first.
     pub const STARTUP: u8 = 4;
-    /// A call was not back at its deadline; told before, as its answer.
+    /// A call missed its deadline. The host sends the timeout as its response first.
     pub const HUNG: u8 = 5;
 }
 
-/// What a call returns.
+/// The result of a call.
 pub type Status = i32;
-/// Done; of a look: it runs.
+/// Success; for a health check, the resource is running.
 pub const OK: Status = 0;
-/// It did not work.
+/// Generic failure.
 pub const FAILED: Status = 1;
-/// A parameter is wrong on this node.
+/// A parameter is invalid on this node.
 pub const ARGUMENTS: Status = 2;
-/// This type has no such call.
+/// The type does not implement the call.
 pub const UNIMPLEMENTED: Status = 3;
-/// A right is missing.
+/// Insufficient privileges.
 pub const PERMISSION: Status = 4;
-/// Something it needs is not installed here.
+/// A dependency is not installed on this node.
 pub const NOT_INSTALLED: Status = 5;
-/// A parameter is wrong everywhere.
+/// A parameter is invalid on every node.
 pub const NOT_CONFIGURED: Status = 6;
-/// Of a look: it does not run, and nothing of it is left.
+/// For a health check: the resource is completely stopped.
 pub const NOT_RUNNING: Status = 7;
 
-/// A parameter, as it is given.
+/// A configured parameter.
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 pub struct ParameterValue {
-    /// Its name.
+    /// The parameter name.
     pub name: *const c_char,
-    /// Its value.
+    /// The parameter value.
     pub value: *const c_char,
 }
 
-/// A resource, as `open` gets it.
+/// A resource, as passed to `open`.
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 pub struct Resource {
-    /// Of this structure.
+    /// The size of this structure in bytes.
     pub size: u32,
-    /// The group's name.
+    /// The group name.
     pub group: *const c_char,
-    /// The resource's.
+    /// The resource name.
     pub name: *const c_char,
-    /// The node's.
+    /// The node name.
     pub node: *const c_char,
-    /// What is given.
+    /// The configured parameters.
     pub parameters: *const ParameterValue,
     /// Number of `parameters`.
     pub parameters_count: usize,
 }
 
-/// What the host offers.
+/// The services that the host offers to a library.
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 pub struct Host {
-    /// Of this structure.
+    /// The size of this structure in bytes.
     pub size: u32,
-    /// The oldest version that the host speaks.
+    /// The oldest ABI version that the host supports.
     pub abi_oldest: u32,
-    /// The newest.
+    /// The newest ABI version that the host supports.
     pub abi_newest: u32,
-    /// A line for the log.
+    /// Writes a line to the log.
     pub log: Option<unsafe extern "C" fn(resource: *const c_char, text: *const c_char)>,
-    /// A resource failed, now.
+    /// Reports that a resource has just failed.
     pub failed: Option<unsafe extern "C" fn(group: *const c_char, name: *const c_char, text: *const c_char)>,
 }
 
-/// A parameter, as a type describes it.
+/// The description of a parameter.
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 pub struct Parameter {
-    /// Of this structure.
+    /// The size of this structure in bytes.
     pub size: u32,
-    /// Its name.
+    /// The parameter name.
     pub name: *const c_char,
-    /// A line.
+    /// A one-line summary.
     pub summary: *const c_char,
-    /// What it is if it is not given.
+    /// The default value.
     pub default_value: *const c_char,
-    /// Whether it must be given.
+    /// Nonzero if the parameter is required.
     pub required: i32,
 }
 
-/// What `open` hands out.
+/// The opaque handle returned by `open`.
 pub type Handle = *mut c_void;
 
-/// A call with nothing but the handle and room for a reason.
+/// An entry point that takes only the handle and a buffer for an error message.
 pub type Call = unsafe extern "C" fn(handle: Handle, text: *mut c_char, text_size: usize) -> Status;
 
-/// `open`.
+/// The signature of `open`.
 pub type Open = unsafe extern "C" fn(
     resource: *const Resource,
     handle: *mut Handle,
@@ -122,7 +122,7 @@ pub type Open = unsafe extern "C" fn(
     text_size: usize,
 ) -> Status;
 
-/// `control`.
+/// The signature of `control`.
 pub type Control = unsafe extern "C" fn(
     handle: Handle,
     request: *const c_char,
@@ -134,60 +134,60 @@ pub type Control = unsafe extern "C" fn(
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 pub struct Type {
-    /// Of this structure.
+    /// The size of this structure in bytes.
     pub size: u32,
-    /// Its name in the declarative file.
+    /// The type name in the cluster configuration.
     pub name: *const c_char,
-    /// Its version.
+    /// The version of the type.
     pub version: *const c_char,
-    /// A line.
+    /// A one-line summary.
     pub summary: *const c_char,
-    /// What it takes.
+    /// The parameters that the type accepts.
     pub parameters: *const Parameter,
     /// Number of `parameters`.
     pub parameters_count: usize,
-    /// Required, as the next five.
+    /// Creates a handle. This and the next five entry points are required.
     pub open: Option<Open>,
-    /// Gives a handle back.
+    /// Frees a handle.
     pub close: Option<unsafe extern "C" fn(handle: Handle)>,
-    /// Makes it run.
+    /// Starts the resource.
     pub online: Option<Call>,
-    /// Ends it in order.
+    /// Stops the resource gracefully.
     pub offline: Option<Call>,
-    /// A cheap look.
+    /// The quick health check.
     pub looks_alive: Option<Call>,
-    /// A thorough look.
+    /// The thorough health check.
     pub is_alive: Option<Call>,
-    /// Ends it at any price.
+    /// Stops the resource forcibly.
     pub terminate: Option<Call>,
-    /// Takes hold.
+    /// Acquires a reservation.
     pub reserve: Option<Call>,
-    /// Lets go.
+    /// Releases the reservation.
     pub release: Option<Call>,
-    /// Are the parameters right?
+    /// Validates the parameters.
     pub validate: Option<Call>,
-    /// A type's own request.
+    /// Handles a type-specific request.
     pub control: Option<Control>,
 }
 
-/// What start-up hands out.
+/// The table returned by the startup function.
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 pub struct Plugin {
-    /// Of this structure.
+    /// The size of this structure in bytes.
     pub size: u32,
-    /// The version that the library speaks.
+    /// The ABI version that the library uses.
     pub abi: u32,
-    /// Its name.
+    /// The plug-in name.
     pub name: *const c_char,
-    /// Its version.
+    /// The plug-in version.
     pub version: *const c_char,
-    /// Its types.
+    /// The resource types that the plug-in provides.
     pub types: *const *const Type,
     /// Number of `types`.
     pub types_count: usize,
 }
 
-/// The start-up function.
+/// The signature of the startup function.
 pub type Startup =
     unsafe extern "C" fn(host: *const Host, text: *mut c_char, text_size: usize) -> *const Plugin;

@@ -1,7 +1,7 @@
-//! Checks given parameters against a type's own description.
+//! Validation of configured parameters against the description of a type.
 //!
-//! What an agent would find out at its start, on some node at night, is told at `apply`. Nothing is
-//! added to what is given: defaults are the type's own business.
+//! This reports errors at `apply` that an agent would otherwise find only when it starts on some node. Defaults are not
+//! filled in, because the type applies them itself.
 
 use crate::instance::as_text;
 use crate::metadata::{Kind, Parameter, TypeDescription};
@@ -9,34 +9,34 @@ use model::desired::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What is wrong with a parameter.
+/// A problem with a parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ParameterProblem {
-    /// The type has none of that name.
+    /// The type has no parameter with this name.
     Unknown {
-        /// The name as given.
+        /// The configured name.
         name: String,
-        /// The most similar one that the type has, if one is similar.
+        /// The most similar parameter name of the type, if any is close.
         nearest: Option<String>,
     },
-    /// It must be given.
+    /// A required parameter is missing.
     Missing {
-        /// Its name.
+        /// The parameter name.
         name: String,
     },
-    /// It cannot be that.
+    /// The value is invalid.
     Wrong {
-        /// Its name.
+        /// The parameter name.
         name: String,
-        /// The value as given.
+        /// The configured value.
         given: String,
-        /// What it can be.
+        /// A description of the valid values.
         expected: String,
     },
 }
 
 impl ParameterProblem {
-    /// Which parameter it is about, as given.
+    /// The name of the parameter concerned.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -48,29 +48,29 @@ impl ParameterProblem {
 impl fmt::Display for ParameterProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unknown { name, nearest: None } => write!(f, "there is no parameter {name:?}"),
+            Self::Unknown { name, nearest: None } => write!(f, "unknown parameter {name:?}"),
             Self::Unknown { name, nearest: Some(nearest) } => {
-                write!(f, "there is no parameter {name:?}; did you mean `{nearest}`?")
+                write!(f, "unknown parameter {name:?}; did you mean `{nearest}`?")
             }
             Self::Missing { name } => write!(f, "the parameter `{name}` is missing"),
             Self::Wrong { name, given, expected } => {
-                write!(f, "the parameter `{name}` is {given:?}, and is to be {expected}")
+                write!(f, "the parameter `{name}` is {given:?}, but must be {expected}")
             }
         }
     }
 }
 
-/// Parameters of this beginning are about the resource, not of its type: what Pacemaker calls meta
-/// attributes, which agents find in their environment beside their own.
+/// The prefix of Pacemaker meta attributes. They describe the resource, are not defined by its type, and reach agents
+/// in the environment like other parameters.
 pub const META_PREFIX: &str = "CRM_meta_";
 
 impl TypeDescription {
-    /// All that is wrong with these parameters; nothing: they can be tried.
+    /// Returns all problems with the given parameters.
     #[must_use]
     pub fn check(&self, given: &BTreeMap<String, Value>) -> Vec<ParameterProblem> {
         let known = |name: &str| self.parameters.iter().find(|parameter| parameter.name == name);
-        let of_given = given.iter().filter(|(name, _)| !name.starts_with(META_PREFIX));
-        let mut problems: Vec<_> = of_given
+        let configured = given.iter().filter(|(name, _)| !name.starts_with(META_PREFIX));
+        let mut problems: Vec<_> = configured
             .filter_map(|(name, value)| match known(name) {
                 Some(parameter) => parameter.check(value),
                 None => Some(ParameterProblem::Unknown { name: name.clone(), nearest: self.nearest(name) }),
@@ -87,16 +87,16 @@ impl TypeDescription {
     }
 
     fn nearest(&self, given: &str) -> Option<String> {
-        let likeness = |name: &str| strsim::jaro_winkler(&given.to_lowercase(), &name.to_lowercase());
+        let similarity = |name: &str| strsim::jaro_winkler(&given.to_lowercase(), &name.to_lowercase());
         let names = self.parameters.iter().map(|parameter| parameter.name.as_str());
-        let best = names.max_by(|a, b| likeness(a).total_cmp(&likeness(b)))?;
-        // Below this, names share hardly more than some letters.
-        (likeness(best) >= 0.75).then(|| best.to_owned())
+        let best = names.max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
+        // Below this similarity, names merely have a few letters in common.
+        (similarity(best) >= 0.75).then(|| best.to_owned())
     }
 }
 
 impl Parameter {
-    /// What is wrong with this value. A parameter's default is never wrong, whatever its type.
+    /// Validates one value. The parameter's default is always accepted, regardless of its kind.
     fn check(&self, value: &Value) -> Option<ParameterProblem> {
         let text = as_text(value);
         if self.default.as_ref() == Some(&text) {
@@ -107,9 +107,9 @@ impl Parameter {
         }
         let expected = match &self.kind {
             Kind::Text => return None,
-            Kind::Number => "a whole number".to_owned(),
+            Kind::Number => "an integer".to_owned(),
             Kind::Flag => "true or false".to_owned(),
-            Kind::Duration => "a time such as 30s or 5min".to_owned(),
+            Kind::Duration => "a duration such as 30s or 5min".to_owned(),
             Kind::OneOf { words } => format!("one of {}", words.join(", ")),
         };
         Some(ParameterProblem::Wrong { name: self.name.clone(), given: text, expected })
@@ -117,7 +117,7 @@ impl Parameter {
 }
 
 impl Kind {
-    /// Whether a text is a value of this kind.
+    /// Whether `text` is a valid value of this kind.
     #[must_use]
     pub fn takes(&self, text: &str) -> bool {
         let word = text.to_ascii_lowercase();
@@ -126,12 +126,12 @@ impl Kind {
             Self::Number => text.trim().parse::<i64>().is_ok(),
             Self::Flag => FLAGS.contains(&word.as_str()),
             Self::Duration => is_duration(&word),
-            Self::OneOf { words } => words.iter().any(|one| one == text),
+            Self::OneOf { words } => words.iter().any(|choice| choice == text),
         }
     }
 }
 
-/// The words that agents take for `true` and for `false`.
+/// The words that agents accept for `true` and `false`.
 const FLAGS: [&str; 12] = ["true", "yes", "1", "on", "ja", "y", "false", "no", "0", "off", "nein", "n"];
 
 fn is_duration(text: &str) -> bool {
@@ -179,25 +179,25 @@ mod tests {
 
     #[test]
     fn the_unknown_and_the_missing_are_named() {
-        let takes =
+        let parameters =
             || vec![parameter("cidr_netmask", Kind::Number, false), parameter("ip", Kind::Text, true)];
         assert_eq!(
-            said(takes(), &[("cidr_netmsk", Value::Number(24)), ("CRM_meta_promotable", text("true"))]),
+            said(parameters(), &[("cidr_netmsk", Value::Number(24)), ("CRM_meta_promotable", text("true"))]),
             [
-                "there is no parameter \"cidr_netmsk\"; did you mean `cidr_netmask`?",
+                "unknown parameter \"cidr_netmsk\"; did you mean `cidr_netmask`?",
                 "the parameter `ip` is missing"
             ]
         );
         assert_eq!(
-            said(takes(), &[("ip", text("::1")), ("zzz\n", text(""))]),
-            ["there is no parameter \"zzz\\n\""]
+            said(parameters(), &[("ip", text("::1")), ("zzz\n", text(""))]),
+            ["unknown parameter \"zzz\\n\""]
         );
     }
 
     #[test]
     fn a_value_of_the_wrong_type_is_told_what_it_should_be() {
         let words = vec!["a".to_owned(), "b".to_owned()];
-        let takes = || {
+        let parameters = || {
             vec![
                 parameter("n", Kind::Number, false),
                 parameter("f", Kind::Flag, false),
@@ -206,17 +206,17 @@ mod tests {
             ]
         };
         let good = [("n", text("-7")), ("f", text("Yes")), ("d", text("10s")), ("o", text("a"))];
-        assert!(said(takes(), &good).is_empty());
+        assert!(said(parameters(), &good).is_empty());
         let good = [("n", Value::Number(1)), ("f", Value::Flag(true)), ("d", Value::Number(3))];
-        assert!(said(takes(), &good).is_empty());
+        assert!(said(parameters(), &good).is_empty());
         let bad = [("n", text("7x")), ("f", text("maybe")), ("d", text("soon")), ("o", text("c"))];
         assert_eq!(
-            said(takes(), &bad),
+            said(parameters(), &bad),
             [
-                "the parameter `d` is \"soon\", and is to be a time such as 30s or 5min",
-                "the parameter `f` is \"maybe\", and is to be true or false",
-                "the parameter `n` is \"7x\", and is to be a whole number",
-                "the parameter `o` is \"c\", and is to be one of a, b",
+                "the parameter `d` is \"soon\", but must be a duration such as 30s or 5min",
+                "the parameter `f` is \"maybe\", but must be true or false",
+                "the parameter `n` is \"7x\", but must be an integer",
+                "the parameter `o` is \"c\", but must be one of a, b",
             ]
         );
     }
@@ -226,9 +226,9 @@ mod tests {
         let odd = Parameter { default: Some("30s".to_owned()), ..parameter("n", Kind::Number, false) };
         assert!(said(vec![odd], &[("n", text("30s"))]).is_empty());
         let old = Parameter { replaced_by: Some("new".to_owned()), ..parameter("old", Kind::Text, true) };
-        let takes = vec![old, parameter("new", Kind::Text, true)];
-        assert!(said(takes.clone(), &[("old", text("x"))]).is_empty());
-        assert!(said(takes.clone(), &[("new", text("x"))]).is_empty());
-        assert_eq!(said(takes, &[]).len(), 2);
+        let parameters = vec![old, parameter("new", Kind::Text, true)];
+        assert!(said(parameters.clone(), &[("old", text("x"))]).is_empty());
+        assert!(said(parameters.clone(), &[("new", text("x"))]).is_empty());
+        assert_eq!(said(parameters, &[]).len(), 2);
     }
 }

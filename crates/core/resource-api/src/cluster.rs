@@ -1,4 +1,4 @@
-//! The cluster as agents may ask for it: which nodes there are, and what runs where as what.
+//! The cluster state that agents can query: the nodes, and the location and role of running resources.
 
 use crate::instance::ResourceId;
 use crate::outcome::Role;
@@ -6,62 +6,61 @@ use model::{ClusterId, GroupName, TypeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A picture of the cluster, as the daemon has it.
+/// A snapshot of the daemon's view of the cluster.
 ///
-/// Agents with roles ask for it: an instance has to know whether there is a primary, and which nodes are
-/// there at all. A daemon that was told to run such a resource sends it before, and after each change. A
-/// monitor that was never told any knows its own node alone, and nothing that runs.
+/// Promotable agents query it to learn which nodes exist and whether there is a primary. The daemon sends it before it
+/// runs such a resource, and after each change. Until then, a monitor knows only its own node and no running resources.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// The members, in the order of their names.
+    /// The members, sorted by name.
     pub nodes: Vec<ClusterNode>,
-    /// Whether this node is of a majority.
+    /// Whether this node has quorum.
     pub quorate: bool,
-    /// What runs.
+    /// The running resources.
     #[serde(default)]
     pub instances: Vec<ClusterInstance>,
-    /// The groups of which several copies run.
+    /// The limits of each clone.
     #[serde(default)]
     pub clones: BTreeMap<GroupName, Copies>,
-    /// Who keeps the attributes of the whole cluster.
+    /// Where cluster-wide attributes are stored.
     #[serde(default)]
     pub attributes: AttributeKeeper,
-    /// The cluster for whose nodes shared disks are reserved. None: there is no cluster, or a member runs a version
-    /// that takes no reservations, and would be locked out by those of the others.
+    /// The cluster for whose nodes shared disks are reserved. `None` if there is no cluster, or if a member runs a
+    /// version without reservations and would be locked out by those of the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserves_disks: Option<ClusterId>,
 }
 
-/// Who keeps the attributes of the whole cluster.
+/// Where cluster-wide attributes are stored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AttributeKeeper {
-    /// Nobody: a member runs a version that does not know them.
+    /// Nowhere, because a member runs a version that does not support them.
     #[default]
     Nobody,
-    /// The monitor: there is no cluster.
+    /// In the monitor, because there is no cluster.
     Monitor,
-    /// The cluster's database.
+    /// In the cluster database.
     Database,
 }
 
-/// How many copies of a group there may be.
+/// The instance limits of a clone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copies {
-    /// At most.
+    /// The maximum number of instances.
     pub at_most: u32,
-    /// So many of them are primary; none: the copies have no roles.
+    /// The number of primaries; 0 if the instances have no roles.
     pub primaries: u32,
 }
 
 /// A member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterNode {
-    /// Its name.
+    /// The node name.
     pub name: String,
-    /// Whether it is up, as far as this node can tell.
+    /// Whether the node is up, as seen from this node.
     pub online: bool,
-    /// Its number, which no other member ever has; 0: not told.
+    /// The node id, which is never reused; 0 if it was not sent.
     #[serde(default)]
     pub number: u64,
 }
@@ -81,7 +80,7 @@ pub struct ClusterInstance {
 }
 
 impl Cluster {
-    /// This node alone.
+    /// Creates a view that contains only this node.
     #[must_use]
     pub fn alone(node: &str) -> Self {
         let nodes = vec![ClusterNode { name: node.to_owned(), online: true, number: 1 }];

@@ -1,60 +1,59 @@
-//! Frames: four bytes with the length of the document (big-endian), then the document, as JSON.
+//! Message framing: a 4-byte big-endian length, followed by a JSON document.
 //!
-//! A decoder that is fed bytes as they come, so that it can be tested and fuzzed without a socket. A
-//! monitor runs foreign code and its frames are not trusted: what is too long or no message is an error,
-//! and the daemon ends the monitor.
+//! The decoder is fed bytes incrementally, so that it can be tested and fuzzed without a socket. A monitor runs
+//! third-party code, so its frames are untrusted: an oversized or malformed frame is an error, and the daemon kills the
+//! monitor.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The longest document. The list of a hundred and fifty types takes 20 KB, the longest description
-/// among them 40 KB.
+/// The maximum size of a document. A list of 150 types takes 20 KB, and the longest of their descriptions 40 KB.
 pub const MAX_DOCUMENT_BYTES: usize = 1 << 20;
 
 const HEAD: usize = 4;
 
-/// Bytes that are no frame.
+/// An invalid frame. The message is a noun phrase, to follow "sent".
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// Longer than any message.
-    #[error("a frame of {0} bytes, and no message is longer than {MAX_DOCUMENT_BYTES}")]
+    /// The frame exceeds [`MAX_DOCUMENT_BYTES`].
+    #[error("a frame of {0} bytes, which exceeds the limit of {MAX_DOCUMENT_BYTES} bytes")]
     TooLong(usize),
-    /// No message of this version.
-    #[error("a frame that is no message: {0}")]
+    /// The document is not a valid message of this protocol version.
+    #[error("a malformed frame: {0}")]
     NoMessage(#[from] serde_json::Error),
 }
 
-/// The frame of a message.
+/// Encodes a message as a frame.
 ///
 /// # Errors
-/// If it is too long, which a bounded message is not.
+/// If the message is too long, which cannot happen for a bounded message.
 pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, FrameError> {
     let mut out = vec![0; HEAD];
     serde_json::to_writer(&mut out, message)?;
     let length = out.len() - HEAD;
     match u32::try_from(length) {
-        Ok(short) if length <= MAX_DOCUMENT_BYTES => out[..HEAD].copy_from_slice(&short.to_be_bytes()),
+        Ok(length_u32) if length <= MAX_DOCUMENT_BYTES => out[..HEAD].copy_from_slice(&length_u32.to_be_bytes()),
         _ => return Err(FrameError::TooLong(length)),
     }
     Ok(out)
 }
 
-/// Takes messages out of a stream of bytes.
+/// Extracts messages from a byte stream.
 #[derive(Debug, Default)]
 pub struct Decoder {
     bytes: Vec<u8>,
 }
 
 impl Decoder {
-    /// Takes what was read.
+    /// Appends received bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next message, if it is there as a whole.
+    /// Removes and returns the next message, if it is complete.
     ///
     /// # Errors
-    /// What came is no message. Nothing after it can be trusted: the connection is to be ended.
+    /// If the frame is invalid. The rest of the stream cannot be trusted, so the connection must be closed.
     pub fn take<T: DeserializeOwned>(&mut self) -> Result<Option<T>, FrameError> {
         let Some(head) = self.bytes.first_chunk::<HEAD>() else { return Ok(None) };
         let length = usize::try_from(u32::from_be_bytes(*head)).unwrap_or(usize::MAX);
@@ -67,7 +66,7 @@ impl Decoder {
         Ok(Some(message))
     }
 
-    /// Whether a message has begun and is not whole: at the end of a stream, that it was cut off.
+    /// Whether an incomplete frame is buffered. At the end of the stream, this means that it was truncated.
     #[must_use]
     pub fn is_in_the_middle(&self) -> bool {
         !self.bytes.is_empty()
@@ -101,10 +100,10 @@ mod tests {
         let mut decoder = Decoder::default();
         decoder.feed(&[0xff; 4]);
         assert!(matches!(decoder.take::<ToMonitor>(), Err(FrameError::TooLong(_))));
-        for nonsense in [&b"\0\0\0\x02{}"[..], b"\0\0\0\0", b"\0\0\0\x03\xff\xfe\xfd"] {
+        for malformed in [&b"\0\0\0\x02{}"[..], b"\0\0\0\0", b"\0\0\0\x03\xff\xfe\xfd"] {
             let mut decoder = Decoder::default();
-            decoder.feed(nonsense);
-            assert!(matches!(decoder.take::<ToMonitor>(), Err(FrameError::NoMessage(_))), "{nonsense:?}");
+            decoder.feed(malformed);
+            assert!(matches!(decoder.take::<ToMonitor>(), Err(FrameError::NoMessage(_))), "{malformed:?}");
         }
         assert!(encode(&"x".repeat(MAX_DOCUMENT_BYTES)).is_err());
     }

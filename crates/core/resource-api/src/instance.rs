@@ -1,4 +1,4 @@
-//! A resource, as a monitor knows it.
+//! The identity and configuration of a resource, as passed to a monitor.
 
 use model::desired::Value;
 use model::{GroupName, ResourceName, TypeName};
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// A resource of a group.
+/// The cluster-wide identifier of a resource.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ResourceId {
     /// The group.
@@ -16,33 +16,33 @@ pub struct ResourceId {
     pub resource: ResourceName,
 }
 
-/// The slice around those of all resources.
+/// The parent slice of all resource slices.
 const SLICES: &str = "steadfast";
 
 impl ResourceId {
-    /// A name that is unique on a node and safe as a part of a path: neither part may hold a slash, nor
-    /// begin with a dot, and `+` is in neither.
+    /// A name that is unique on a node and safe as a path component: group and resource names cannot contain a slash or
+    /// `+`, or start with a dot.
     #[must_use]
     pub fn file_name(&self) -> String {
         format!("{}+{}", self.group, self.resource)
     }
 
-    /// The slice of systemd in which a unit of this resource runs. A dash would stand for a slice within another one.
+    /// The systemd slice in which a unit of this resource runs. Dashes are escaped because they denote nested slices.
     #[must_use]
     pub fn slice_name(&self) -> String {
         let escaped = |name: &str| name.replace('-', "\\x2d");
         format!("{SLICES}-{}:{}.slice", escaped(self.group.as_str()), escaped(self.resource.as_str()))
     }
 
-    /// The folder of that slice, below that of systemd's own cgroup.
+    /// The cgroup directory of that slice, relative to systemd's root cgroup.
     #[must_use]
     pub fn slice_folder(&self) -> PathBuf {
         Path::new(&format!("{SLICES}.slice")).join(self.slice_name())
     }
 
-    /// What agents are told that it is called. They make names of files, containers and attributes of it and
-    /// put it into regular expressions, so it is of letters, digits, `_`, `-` and `.` alone: group, dot,
-    /// resource. Dots of the group are doubled, so that no two resources have one name: none begins with a dot.
+    /// The name passed to agents: `GROUP.RESOURCE`. Agents use it in regular expressions and in the names of files,
+    /// containers and attributes, so it contains only letters, digits, `_`, `-` and `.`. Dots in the group name are
+    /// doubled. This keeps names unique, because no resource name starts with a dot.
     #[must_use]
     pub fn agent_name(&self) -> String {
         format!("{}.{}", self.group.as_str().replace('.', ".."), self.resource)
@@ -55,7 +55,7 @@ impl fmt::Display for ResourceId {
     }
 }
 
-/// What a monitor has to know of a resource before it can be asked for anything.
+/// The configuration that a monitor needs before it accepts calls for a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// Id of the resource.
@@ -63,27 +63,26 @@ pub struct Instance {
     /// Type of the resource.
     #[serde(rename = "type")]
     pub kind: TypeName,
-    /// Its parameters, with the defaults filled in where the type has some.
+    /// The parameters, with the type's defaults filled in.
     #[serde(default)]
     pub parameters: BTreeMap<String, Value>,
-    /// How it is looked after while it is watched.
+    /// The health checks that run while the resource is watched.
     #[serde(default)]
     pub checks: Checks,
-    /// Nobody but the cluster is to start it, as far as its type can see to that.
+    /// Only the cluster may start the resource, as far as its type can enforce that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reserved: bool,
 }
 
 impl Instance {
-    /// A parameter as text: the form in which agents and plug-ins get it. A list is its parts with a
-    /// space between.
+    /// Returns a parameter as the string that agents and plug-ins receive. List items are joined with spaces.
     #[must_use]
     pub fn text(&self, name: &str) -> Option<String> {
         self.parameters.get(name).map(as_text)
     }
 }
 
-/// A value as text.
+/// Converts a parameter value to a string.
 #[must_use]
 pub fn as_text(value: &Value) -> String {
     match value {
@@ -94,21 +93,21 @@ pub fn as_text(value: &Value) -> String {
     }
 }
 
-/// Intervals and deadlines of the looks at a resource, in milliseconds.
+/// The intervals and timeouts of a resource's health checks, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checks {
-    /// From one cheap look to the next; zero: never.
+    /// The interval of the quick check; 0 disables it.
     pub looks_alive_ms: u64,
-    /// What takes longer has failed.
+    /// The timeout of the quick check.
     pub looks_alive_deadline_ms: u64,
-    /// From one thorough look to the next; zero: never.
+    /// The interval of the thorough check; 0 disables it.
     pub is_alive_ms: u64,
-    /// What takes longer has failed.
+    /// The timeout of the thorough check.
     pub is_alive_deadline_ms: u64,
 }
 
 impl Default for Checks {
-    /// 5 s and 60 s, as in the original. The deadlines are what OCF agents commonly ask for.
+    /// The intervals of 5 s and 60 s are those of Windows failover clusters. The timeouts are common among OCF agents.
     fn default() -> Self {
         Self {
             looks_alive_ms: 5_000,

@@ -1,22 +1,22 @@
-//! The contract between the node daemon, its resource monitors and native plug-ins.
+//! The interface between the node daemon, its resource monitors and native plug-ins.
 //!
-//! The daemon never loads foreign code. A *monitor* does, in a process and a cgroup of its own: one
-//! for the built-in types, OCF agents and systemd units, and one `steadfast-plugin-host` per native
-//! plug-in. All of them speak the same protocol over a socket pair:
+//! The daemon never loads third-party code. That code runs in a *monitor*, which has its own process and cgroup. One
+//! monitor handles the built-in types, OCF agents and systemd units, and each native plug-in has its own
+//! `steadfast-plugin-host`. All monitors use the same protocol over a socket pair:
 //!
-//! * [`frame`]: a length and a JSON document, bounded, versioned by the first message.
-//! * [`message`]: what the daemon asks ([`ToMonitor`]) and what a monitor says ([`FromMonitor`]).
-//! * [`verb`]: what can be asked of a resource, in the words of the original's resource DLLs and of OCF.
-//! * [`outcome`]: what became of it.
-//! * [`instance`]: a resource as a monitor knows it.
-//! * [`notes`]: what agents note for the cluster; [`cluster`]: what they may ask about it.
+//! * [`frame`]: length-prefixed JSON documents of bounded size. The first message negotiates the version.
+//! * [`message`]: messages from the daemon ([`ToMonitor`]) and from a monitor ([`FromMonitor`]).
+//! * [`verb`]: the operations on a resource, named after those of Windows resource DLLs and of OCF.
+//! * [`outcome`]: the result of an operation.
+//! * [`instance`]: the identity and configuration of a resource.
+//! * [`notes`]: the values that agents set; [`cluster`]: the cluster state that they can query.
 //! * [`unit_note`]: what the monitor found out about a systemd service, for its lease gate.
-//! * [`latest`]: the queue in which what either side has not heard yet waits, bounded.
-//! * [`metadata`]: a type as it describes itself; [`check`]: given parameters against that.
+//! * [`latest`]: the bounded queue for messages that the other side has not read yet.
+//! * [`metadata`]: the description of a type; [`check`]: validation of parameters against it.
 //! * [`abi`]: the C side of native plug-ins, the mirror of `include/steadfast_plugin.h`.
 //!
-//! Plain data and its encoding, nothing else: no clock, no process, no socket. The plug-in host, which
-//! must start where much is broken, depends on this crate and little more.
+//! This crate contains only data and its encoding, and uses no clock, process or socket. The plug-in host, which must
+//! start even on a damaged system, depends on little else.
 
 pub mod abi;
 pub mod check;

@@ -1,9 +1,9 @@
 //! Messages between a daemon and a monitor.
 //!
-//! The daemon speaks first: [`ToMonitor::Hello`] with the versions it knows; the monitor answers with
-//! [`FromMonitor::Hello`] and the one that both speak from then on, or with the range that it knows and
-//! ends. A call is answered exactly once, in any order. A monitor keeps nothing over its own end: its
-//! successor is told everything again, and finds out by probing what runs.
+//! The daemon starts with [`ToMonitor::Hello`], which lists its protocol versions. The monitor responds with
+//! [`FromMonitor::Hello`]: either with the version that both will use, or with its own range, after which it exits.
+//! Each call gets exactly one response, in any order. A monitor has no persistent state: the daemon sends everything
+//! again to its successor, which probes to find out what is running.
 
 use crate::cluster::Cluster;
 use crate::instance::{Instance, ResourceId};
@@ -17,28 +17,28 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-/// The versions of the protocol that this software speaks: the oldest and the newest.
+/// The oldest and newest protocol version that this software supports.
 pub const VERSIONS: (u32, u32) = (1, 1);
 
 /// The first message in each direction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The oldest version that the sender speaks.
+    /// The oldest version that the sender supports.
     pub oldest: u32,
-    /// The newest.
+    /// The newest version that the sender supports.
     pub newest: u32,
     /// The sender's software, for logs.
     pub software: String,
 }
 
 impl Hello {
-    /// The versions that this software speaks.
+    /// Creates the message with the versions that this software supports.
     #[must_use]
     pub fn ours(software: impl Into<String>) -> Self {
         Self { oldest: VERSIONS.0, newest: VERSIONS.1, software: software.into() }
     }
 
-    /// The newest version that both speak.
+    /// The newest version that both sides support.
     #[must_use]
     pub fn common(&self, other: &Self) -> Option<u32> {
         let newest = self.newest.min(other.newest);
@@ -54,104 +54,103 @@ pub enum ToMonitor {
     Hello {
         /// The versions.
         hello: Hello,
-        /// Where the monitor works.
+        /// The monitor's node name and directories.
         place: Place,
     },
-    /// Which types are there? Answered by [`FromMonitor::Types`].
+    /// Lists the available types. The response is [`FromMonitor::Types`].
     List,
-    /// What is this type? Answered by [`FromMonitor::Described`].
+    /// Requests the description of a type. The response is [`FromMonitor::Described`].
     Describe {
         /// The type.
         #[serde(rename = "type")]
         kind: TypeName,
     },
-    /// From now on this resource may be asked for. Of one that is known: with these parameters from now on.
+    /// Registers a resource for calls, or updates the parameters of an open one.
     Open {
         /// The resource to open.
         instance: Instance,
     },
-    /// Forget it. What runs goes on running.
+    /// Unregisters a resource without stopping it.
     Close {
         /// Id of the resource.
         id: ResourceId,
     },
-    /// Do something. Answered by [`FromMonitor::Answer`].
+    /// Runs an operation. The response is [`FromMonitor::Answer`].
     Call {
-        /// By which the answer is recognised; never used twice in a connection.
+        /// The id that identifies the response. It is never reused on a connection.
         call: u64,
         /// Id of the resource.
         id: ResourceId,
         /// The verb to call it with.
         verb: Verb,
-        /// How long it may take, in milliseconds. Then what it started is ended.
+        /// The timeout in milliseconds. When it expires, the processes started by the call are killed.
         deadline_ms: u64,
-        /// What a verb has to know besides, such as the other side of a migration.
+        /// Additional arguments of the verb, such as the peer of a migration.
         #[serde(default)]
         arguments: BTreeMap<String, String>,
     },
-    /// The answer to this call is not wanted any more: end it.
+    /// Cancels a call whose response is no longer needed.
     Cancel {
-        /// Number of the call.
+        /// The id of the call.
         call: u64,
     },
-    /// Look after a resource, or stop doing so. What changes is told by [`FromMonitor::Changed`].
+    /// Starts or stops monitoring a resource. Changes are reported by [`FromMonitor::Changed`].
     Watch {
         /// Id of the resource.
         id: ResourceId,
         /// Whether the resource is watched from now on.
         on: bool,
     },
-    /// What agents noted: all that is known, to a monitor that has just said hello, and later what was
-    /// noted elsewhere.
+    /// A note set by an agent. The daemon sends all known notes after the handshake, and later those set elsewhere.
     Note {
         /// The note.
         note: Note,
     },
-    /// The cluster, as agents may ask for it from now on.
+    /// Updates the cluster state that agents can query.
     Cluster {
-        /// All of it.
+        /// The complete state.
         cluster: Cluster,
     },
-    /// A group may run here until then, on CLOCK_BOOTTIME in nanoseconds. When that has passed, the monitor
-    /// stops it by itself, whatever became of the daemon, and starts nothing of it before it is leased anew.
+    /// Allows a group to run here until a deadline. When the deadline passes, the monitor stops the group regardless of
+    /// the daemon's state, and starts none of its resources until it is leased again.
     Lease {
         /// The group.
         group: GroupName,
         /// Deadline: nanoseconds on CLOCK_BOOTTIME.
         until_boot_ns: u64,
-        /// What is stopped first: all of a list at once, the lists one after another.
+        /// The stop order: the lists are stopped sequentially, and the resources within a list in parallel.
         stops: Vec<Vec<ResourceName>>,
     },
-    /// Groups that are leased, and whose time is not up, may run until then.
+    /// Extends the deadline of leased groups whose lease has not expired.
     Renew {
         /// The groups.
         groups: Vec<GroupName>,
         /// Deadline: nanoseconds on CLOCK_BOOTTIME.
         until_boot_ns: u64,
     },
-    /// Nothing of a group runs here any more; there is no deadline to look at.
+    /// Removes the deadline of a group that no longer runs here.
     Unlease {
         /// The group.
         group: GroupName,
     },
-    /// Are you there? Answered by [`FromMonitor::Pong`] at once, whatever else goes on.
+    /// A liveness check. The monitor responds immediately with [`FromMonitor::Pong`], even while it is busy.
     Ping {
-        /// By which the answer is recognised.
+        /// The value that identifies the response.
         nonce: u64,
     },
-    /// End. What runs goes on running.
+    /// Makes the monitor exit. Running resources are not stopped.
     Quit,
 }
 
-/// Where a monitor works.
+/// The environment in which a monitor runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// The node's name, which agents are told.
+    /// The node name, which is passed to agents.
     pub node: String,
-    /// A folder of its own for files that need not outlive a restart of the machine.
+    /// The monitor's directory for files that do not have to survive a reboot.
     pub run_dir: PathBuf,
-    /// The folder below which each resource gets a cgroup, where version 2 is writable; otherwise what a
-    /// resource starts is held together by process groups and by who its parent is.
+    /// The directory under which each resource gets a cgroup, if cgroup v2 is writable. Otherwise a resource's
+    /// processes are tracked by process group and parent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cgroup: Option<PathBuf>,
 }
@@ -165,71 +164,71 @@ pub enum FromMonitor {
         /// The versions.
         hello: Hello,
     },
-    /// The types that are there.
+    /// The available types.
     Types {
-        /// By name.
+        /// The types, sorted by name.
         types: Vec<TypeStanding>,
     },
-    /// What a type is; nothing, if it is not there or does not say.
+    /// The description of a type.
     Described {
         /// The type.
         #[serde(rename = "type")]
         kind: TypeName,
-        /// As it describes itself.
+        /// The description; `None` if the type does not exist or provides none.
         description: Option<TypeDescription>,
-        /// The reason for which there is none.
+        /// The reason why there is no description.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         reason: String,
     },
-    /// What became of a call.
+    /// The response to a call.
     Answer {
-        /// Number of the call.
+        /// The id of the call.
         call: u64,
         /// Outcome of the call.
         outcome: Outcome,
-        /// How long it took, in microseconds.
+        /// The duration of the call, in microseconds.
         took_us: u64,
     },
-    /// A watched resource is not any more as it was.
+    /// The state of a watched resource has changed.
     Changed {
         /// Id of the resource.
         id: ResourceId,
-        /// How it is now.
+        /// The new state.
         outcome: Outcome,
-        /// What noticed the change.
+        /// How the change was detected.
         noticed_by: NoticedBy,
-        /// How many changes before this one were not sent, because it overtook them.
+        /// The number of earlier changes that this one superseded before they were sent.
         #[serde(default, skip_serializing_if = "is_zero")]
         left_out: u64,
     },
-    /// An agent noted something that was not known before.
+    /// An agent has set a new or changed note.
     Note {
         /// The note.
         note: Note,
     },
-    /// Another host uses the address of a resource that is online. The resource stays as it is.
+    /// Another host uses the address of a resource that is online. The resource is not changed.
     DuplicateAddress {
-        /// Who has which address.
+        /// The address and the other host.
         found: DuplicateAddress,
     },
-    /// The library of a native plug-in cannot be used, and this process ends after having said so: all
-    /// that the library serves is lost on this node, and nothing else.
+    /// The library of a native plug-in cannot be used, and the process exits after this message. Only the types of that
+    /// library become unavailable on this node.
     LoadFailed {
         /// Path of the library.
         library: PathBuf,
-        /// How far it came.
+        /// The stage that failed.
         stage: LoadStage,
-        /// What is wrong: a sentence each.
+        /// The problems, one sentence each.
         problems: Vec<String>,
     },
-    /// There I am.
+    /// The response to [`ToMonitor::Ping`].
     Pong {
-        /// From the ping.
+        /// The nonce of the ping.
         nonce: u64,
     },
 }
 
-/// An address that two hosts have.
+/// An IP address conflict with another host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DuplicateAddress {
     /// The resource that is online here with the address.
@@ -243,43 +242,43 @@ pub struct DuplicateAddress {
     pub host: Option<String>,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde gives references")]
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// How far a native plug-in came before it failed.
+/// The stage at which loading a native plug-in failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LoadStage {
-    /// Its file, or one that it needs, is missing or wrong. Found out before anything of it ran, by
-    /// whoever would have started its process.
+    /// The library or one of its dependencies is missing or invalid. The supervisor detects this before it starts the
+    /// host process.
     Check,
-    /// It could not be loaded, or is no plug-in.
+    /// The library could not be loaded, or is not a plug-in.
     Load,
-    /// It was loaded, and its start-up call failed, or told what cannot be.
+    /// The library was loaded, but its startup function failed or returned an invalid table.
     Startup,
 }
 
-/// A type, and whether it can be used on this node.
+/// The availability of a type on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeStanding {
-    /// Its name.
+    /// The type name.
     pub name: TypeName,
-    /// Why it cannot be used; nothing: it can.
+    /// The reason why the type is unavailable; `None` if it is available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
-/// How a change was noticed.
+/// How a change was detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NoticedBy {
-    /// The kernel or the service manager said so, at once.
+    /// An immediate notification from the kernel or the service manager.
     Event,
-    /// A cheap look.
+    /// The quick health check.
     LooksAlive,
-    /// A thorough look.
+    /// The thorough health check.
     IsAlive,
 }
 
@@ -289,9 +288,9 @@ mod tests {
 
     #[test]
     fn two_that_share_a_version_speak_the_newest_that_they_share() {
-        let of = |oldest, newest| Hello { oldest, newest, software: String::new() };
-        assert_eq!(of(1, 3).common(&of(2, 5)), Some(3));
-        assert_eq!(of(1, 1).common(&of(1, 1)), Some(1));
-        assert_eq!(of(1, 2).common(&of(3, 4)), None);
+        let hello = |oldest, newest| Hello { oldest, newest, software: String::new() };
+        assert_eq!(hello(1, 3).common(&hello(2, 5)), Some(3));
+        assert_eq!(hello(1, 1).common(&hello(1, 1)), Some(1));
+        assert_eq!(hello(1, 2).common(&hello(3, 4)), None);
     }
 }

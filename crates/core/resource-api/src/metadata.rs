@@ -1,33 +1,33 @@
-//! A resource type, as it describes itself.
+//! The metadata that a resource type provides about itself.
 
 use crate::verb::Verb;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a type is, what it takes and what it can.
+/// The description of a type, with its parameters and verbs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeDescription {
-    /// Its name in the declarative file.
+    /// The type name in the cluster configuration.
     pub name: String,
-    /// Its own version, as it says.
+    /// The version that the type reports.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// A line.
+    /// A one-line summary.
     #[serde(default)]
     pub summary: String,
-    /// More than a line.
+    /// The full description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// What it takes, in its order.
+    /// The parameters, in the order in which the type lists them.
     #[serde(default)]
     pub parameters: Vec<Parameter>,
-    /// What it can, with the deadline that it asks for in milliseconds, where it does.
+    /// The supported verbs, each with its recommended timeout in milliseconds, if any.
     #[serde(default)]
     pub verbs: BTreeMap<Verb, Option<u64>>,
-    /// Whether its instances have roles.
+    /// Whether its instances have primary and replica roles.
     #[serde(default)]
     pub promotable: bool,
-    /// What it asks of a cluster that nobody answers; then it cannot be used.
+    /// The cluster queries that the type makes but that are not supported. If there are any, the type cannot be used.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unanswered: Vec<String>,
 }
@@ -35,45 +35,45 @@ pub struct TypeDescription {
 /// A parameter of a type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parameter {
-    /// Its name.
+    /// The parameter name.
     pub name: String,
-    /// What its value may be.
+    /// The kind of value.
     pub kind: Kind,
-    /// Whether it must be given.
+    /// Whether the parameter is required.
     #[serde(default)]
     pub required: bool,
-    /// What it is if it is not given.
+    /// The default value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
-    /// Whether two instances with the same value would be in each other's way.
+    /// Whether two instances with the same value would conflict.
     #[serde(default)]
     pub unique: bool,
-    /// Whether a change of it can be taken up by [`Verb::Reload`] while the resource runs.
+    /// Whether [`Verb::Reload`] can apply a change while the resource runs.
     #[serde(default)]
     pub reloadable: bool,
-    /// A line.
+    /// A one-line summary.
     #[serde(default)]
     pub summary: String,
-    /// A newer parameter to use instead of it.
+    /// The parameter that replaces this deprecated one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
 }
 
-/// What the value of a parameter may be.
+/// The kind of a parameter's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum Kind {
-    /// Any text.
+    /// Any string.
     Text,
-    /// A whole number.
+    /// An integer.
     Number,
-    /// `true` or `false`, or one of the words that agents take for them.
+    /// `true` or `false`, or a synonym that agents accept.
     Flag,
-    /// A time; a number without a unit is seconds.
+    /// A duration. A number without a unit means seconds.
     Duration,
-    /// One of these.
+    /// An enumeration.
     OneOf {
-        /// The words.
+        /// The allowed values.
         words: Vec<String>,
     },
 }

@@ -1,85 +1,85 @@
-//! Notes of agents for the whole cluster: scores, attributes, and where not to be.
+//! Notes: the promotion scores, attributes and bans that agents set for the whole cluster.
 //!
-//! An agent notes something through a tool of the cluster (`crm_attribute` and its like) and expects it to
-//! be there the next time, on every node. A monitor keeps nothing over its own end, so notes are the
-//! daemon's: the monitor tells each change ([`FromMonitor::Note`](crate::FromMonitor)), the daemon keeps
-//! it, and tells it to the monitor's successor, and to the monitors of other nodes
-//! ([`ToMonitor::Note`](crate::ToMonitor)). A monitor has a copy, so that no agent waits for the daemon.
+//! An agent sets a note with a cluster tool such as `crm_attribute`, and expects to read it later on any node. A
+//! monitor has no persistent state, so the daemon owns the notes. The monitor reports each change
+//! ([`FromMonitor::Note`](crate::FromMonitor)), and the daemon stores it and sends it to the monitor's successor and to
+//! the monitors of other nodes ([`ToMonitor::Note`](crate::ToMonitor)). Each monitor caches the notes, so that agents
+//! do not wait for the daemon.
 //!
-//! An attribute of the whole cluster holds only once the cluster's database has it: two nodes that each took
-//! themselves for the primary would tell their replicas different things. So a monitor takes it from the daemon alone.
+//! A cluster-wide attribute takes effect only once it is in the cluster database. Otherwise two nodes that each
+//! considered themselves the primary would give their replicas conflicting values. A monitor therefore accepts such
+//! attributes only from the daemon.
 //!
-//! Deliberately absent: what follows from a note. That is the planner's.
+//! The effect of a note on placement is left to the planner.
 
 use crate::instance::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Something that an agent noted.
+/// A value set by an agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "about", rename_all = "kebab-case")]
 pub enum Note {
-    /// How well a resource would do as the primary on a node. An instance says it of itself, and a
-    /// primary of those that follow it.
+    /// The promotion score of a resource on a node. An instance sets its own, and a primary sets those of its replicas.
     Score {
         /// Id of the resource.
         id: ResourceId,
         /// The node that the note is about.
         node: String,
-        /// How well, from -1,000,000 (never) to 1,000,000; nothing: not at all any more.
+        /// The score, from -1,000,000 (never promote) to 1,000,000; `None` deletes it.
         score: Option<i64>,
     },
     /// An attribute of a node.
     Attribute {
         /// The node that the note is about.
         node: String,
-        /// Its name.
+        /// The attribute name.
         name: String,
-        /// Its value; nothing: it has none any more.
+        /// The value; `None` deletes the attribute.
         value: Option<String>,
-        /// Whether it is to outlive the node's next start.
+        /// Whether the attribute persists across restarts of the node.
         #[serde(default)]
         lasting: bool,
     },
     /// An attribute of the whole cluster.
     ClusterAttribute {
-        /// Its name.
+        /// The attribute name.
         name: String,
-        /// Its value; nothing: it has none any more.
+        /// The value; `None` deletes the attribute.
         value: Option<String>,
     },
-    /// A resource is to be kept away from a node: its agent found that it would do harm there.
+    /// Bans a resource from a node, because its agent found that it would cause harm there.
     Ban {
         /// Id of the resource.
         id: ResourceId,
-        /// From which node.
+        /// The node.
         node: String,
-        /// Whether; false: no more.
+        /// `false` lifts the ban.
         on: bool,
     },
 }
 
 impl Note {
-    /// Whether it is longer than anybody keeps.
+    /// Whether a string in the note exceeds [`Notes::TEXT_MAX_BYTES`].
     #[must_use]
     pub fn is_too_long(&self) -> bool {
-        let long = |text: &String| text.len() > Notes::TEXT_MAX_BYTES;
+        let too_long = |text: &String| text.len() > Notes::TEXT_MAX_BYTES;
         match self {
-            Self::Score { node, .. } | Self::Ban { node, .. } => long(node),
-            Self::ClusterAttribute { name, value } => long(name) || value.as_ref().is_some_and(long),
+            Self::Score { node, .. } | Self::Ban { node, .. } => too_long(node),
+            Self::ClusterAttribute { name, value } => too_long(name) || value.as_ref().is_some_and(too_long),
             Self::Attribute { node, name, value, .. } => {
-                long(node) || long(name) || value.as_ref().is_some_and(long)
+                too_long(node) || too_long(name) || value.as_ref().is_some_and(too_long)
             }
         }
     }
 
-    /// Whether it holds only until the node that it is about starts the next time.
+    /// Whether the note expires when its node restarts.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         matches!(self, Self::Score { .. } | Self::Attribute { lasting: false, .. })
     }
 
-    /// The note by which it holds no more.
+    /// Returns the note that deletes this one.
     #[must_use]
     pub fn removed(self) -> Self {
         match self {
@@ -92,7 +92,7 @@ impl Note {
         }
     }
 
-    /// What it is about: a later note about the same takes its place.
+    /// The key of the note. A later note with the same key replaces it.
     #[must_use]
     pub fn about(&self) -> NoteAbout {
         match self {
@@ -103,7 +103,7 @@ impl Note {
         }
     }
 
-    /// The node that it is about; nothing: the whole cluster.
+    /// The node that the note concerns; `None` for a cluster-wide attribute.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         match self {
@@ -113,45 +113,45 @@ impl Note {
     }
 }
 
-/// What a note is about.
+/// The key that identifies a note.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NoteAbout {
     /// The score of a resource on a node.
     Score(ResourceId, String),
-    /// The attribute of a node, of this name.
+    /// A node attribute, by node and name.
     Attribute(String, String),
-    /// The attribute of the cluster, of this name.
+    /// A cluster-wide attribute, by name.
     ClusterAttribute(String),
-    /// Whether a resource is kept away from a node.
+    /// The ban of a resource from a node.
     Ban(ResourceId, String),
 }
 
-/// Notes, the latest of each.
+/// A set of notes with the latest value for each key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notes {
     scores: BTreeMap<(ResourceId, String), i64>,
-    /// By node and name; the value, and whether it lasts.
+    /// The value and whether it is persistent, by node and name.
     attributes: BTreeMap<(String, String), (String, bool)>,
-    /// Those of the whole cluster.
+    /// The cluster-wide attributes.
     cluster: BTreeMap<String, String>,
     bans: BTreeSet<(ResourceId, String)>,
 }
 
-/// More notes than agents have use for, or a longer one.
+/// The limit on the number or size of notes has been exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("at most {} notes of at most {} bytes are kept", Notes::MAX, Notes::TEXT_MAX_BYTES)]
+#[error("the limit is {} notes of at most {} bytes each", Notes::MAX, Notes::TEXT_MAX_BYTES)]
 pub struct TooMuch;
 
 impl Notes {
-    /// Agents that note more, on all nodes of a cluster together, are mad.
+    /// The maximum number of notes in the whole cluster. Only a faulty agent reaches it.
     pub const MAX: usize = 10_000;
-    /// The longest value that a known agent notes is a list of hosts.
+    /// The maximum length of a string in a note. The longest value that a known agent sets is a list of hosts.
     pub const TEXT_MAX_BYTES: usize = 4 << 10;
 
-    /// Takes a note, in the place of an earlier one about the same; whether it says something new.
+    /// Applies a note, replacing any with the same key. Returns whether anything changed.
     ///
     /// # Errors
-    /// [`TooMuch`]; then nothing is changed.
+    /// [`NoteLimitError`] if a limit is exceeded. Nothing is changed in that case.
     pub fn take(&mut self, note: Note) -> Result<bool, TooMuch> {
         let full = self.len() >= Self::MAX;
         match note {
@@ -170,13 +170,13 @@ impl Notes {
         }
     }
 
-    /// What a resource noted of itself goes with it.
+    /// Deletes the scores and bans of a resource.
     pub fn forget(&mut self, id: &ResourceId) {
-        self.scores.retain(|(of, _), _| of != id);
-        self.bans.retain(|(of, _)| of != id);
+        self.scores.retain(|(resource, _), _| resource != id);
+        self.bans.retain(|(resource, _)| resource != id);
     }
 
-    /// How well this resource would do as the primary on this node.
+    /// The promotion score of a resource on a node.
     #[must_use]
     pub fn score(&self, id: &ResourceId, node: &str) -> Option<i64> {
         self.scores.get(&(id.clone(), node.to_owned())).copied()
@@ -194,18 +194,18 @@ impl Notes {
         self.cluster.get(name).map(String::as_str)
     }
 
-    /// The attributes of a node, by name, each with whether it outlives the node's next start.
+    /// The attributes of a node, sorted by name, each with its value and whether it is persistent.
     pub fn attributes_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = (&'a str, &'a str, bool)> {
-        let of_node = self.attributes.iter().filter(move |((of, _), _)| of == node);
+        let of_node = self.attributes.iter().filter(move |((owner, _), _)| owner == node);
         of_node.map(|((_, name), (value, lasting))| (name.as_str(), value.as_str(), *lasting))
     }
 
-    /// The attributes of the whole cluster, by name.
+    /// The cluster-wide attributes, sorted by name.
     pub fn attributes_of_cluster(&self) -> impl Iterator<Item = (&str, &str)> {
         self.cluster.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// All of them, as they would be told to somebody who knows none.
+    /// All notes, in the form needed to rebuild the set from scratch.
     pub fn iter(&self) -> impl Iterator<Item = Note> + '_ {
         let scores = self.scores.iter().map(|((id, node), score)| Note::Score {
             id: id.clone(),
@@ -242,9 +242,9 @@ fn replace<K: Ord, V: PartialEq>(
         None => Ok(map.remove(&key).is_some()),
         Some(_) if full && !map.contains_key(&key) => Err(TooMuch),
         Some(value) => {
-            let new = map.get(&key) != Some(&value);
+            let changed = map.get(&key) != Some(&value);
             map.insert(key, value);
-            Ok(new)
+            Ok(changed)
         }
     }
 }
@@ -279,7 +279,7 @@ mod tests {
         };
         for note in [score("a", Some(5)), attribute("x", Some("1")), of_cluster(Some("2")), ban(true)] {
             assert_eq!(notes.take(note.clone()), Ok(true));
-            assert_eq!(notes.take(note), Ok(false), "no news");
+            assert_eq!(notes.take(note), Ok(false), "a repeated note changes nothing");
         }
         assert_eq!(notes.take(score("a", Some(-7))), Ok(true));
         assert_eq!((notes.score(&id("a"), "n1"), notes.score(&id("a"), "n2")), (Some(-7), None));
@@ -288,9 +288,9 @@ mod tests {
         let mut other = Notes::default();
         assert!(notes.iter().all(|note| other.take(note) == Ok(true)));
         assert_eq!(other, notes);
-        for gone in [score("a", None), attribute("x", None), of_cluster(None), ban(false)] {
-            assert_eq!(other.take(gone.clone()), Ok(true));
-            assert_eq!(other.take(gone), Ok(false));
+        for deletion in [score("a", None), attribute("x", None), of_cluster(None), ban(false)] {
+            assert_eq!(other.take(deletion.clone()), Ok(true));
+            assert_eq!(other.take(deletion), Ok(false));
         }
         assert_eq!(other, Notes::default());
         notes.forget(&id("a"));

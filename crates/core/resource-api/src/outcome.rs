@@ -3,54 +3,54 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The answer to a call: a verdict, and what the type said while it worked.
+/// The result of a call: a verdict, a message and the captured output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// What became of it.
+    /// The verdict.
     pub verdict: Verdict,
-    /// Why, in a line: what failed, on what. Empty where the verdict says all.
+    /// A one-line explanation of what failed. Empty if the verdict is sufficient.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
-    /// The end of what it printed, at most [`Outcome::OUTPUT_MAX_BYTES`]; what is not UTF-8 is replaced.
+    /// The tail of the output, at most [`Outcome::OUTPUT_MAX_BYTES`]. Invalid UTF-8 is replaced.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub output: String,
 }
 
 impl Outcome {
-    /// A screenful of what an agent printed tells what went wrong; more of it would fill logs.
+    /// One screen of an agent's output is enough to diagnose a failure; more would flood the logs.
     pub const OUTPUT_MAX_BYTES: usize = 4 << 10;
 
-    /// This verdict, without a word.
+    /// Creates an outcome without a message or output.
     #[must_use]
     pub fn new(verdict: Verdict) -> Self {
         Self { verdict, text: String::new(), output: String::new() }
     }
 
-    /// It was done.
+    /// The operation succeeded.
     #[must_use]
     pub fn done() -> Self {
         Self::new(Verdict::Done)
     }
 
-    /// It runs, without a role.
+    /// The resource is running, without a role.
     #[must_use]
     pub fn running() -> Self {
         Self::new(Verdict::Running { role: Role::Started })
     }
 
-    /// It does not run.
+    /// The resource is not running.
     #[must_use]
     pub fn not_running() -> Self {
         Self::new(Verdict::NotRunning)
     }
 
-    /// It failed, for this reason.
+    /// The operation failed, with this message.
     #[must_use]
     pub fn failed(failure: Failure, text: impl Into<String>) -> Self {
         Self { text: text.into(), ..Self::new(Verdict::Failed { failure }) }
     }
 
-    /// With the end of this output.
+    /// Attaches the tail of `output`.
     #[must_use]
     pub fn with_output(self, output: &str) -> Self {
         let mut from = output.len().saturating_sub(Self::OUTPUT_MAX_BYTES);
@@ -60,7 +60,7 @@ impl Outcome {
         Self { output: output[from..].to_owned(), ..self }
     }
 
-    /// Whether the call did what it was for: of a look, that it runs.
+    /// Whether the call succeeded or, for a health check, found the resource running.
     #[must_use]
     pub fn is_good(&self) -> bool {
         matches!(self.verdict, Verdict::Done | Verdict::Running { .. })
@@ -77,20 +77,20 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The heart of an answer.
+/// The result of a call, without its message and output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum Verdict {
-    /// What was asked for is the case now.
+    /// The operation succeeded.
     Done,
-    /// It runs.
+    /// The resource is running.
     Running {
         /// The role in which it runs.
         role: Role,
     },
-    /// It does not run, and nothing of it is left.
+    /// The resource is completely stopped.
     NotRunning,
-    /// It failed: what is the case now is not known.
+    /// The call failed, and the state of the resource is unknown.
     Failed {
         /// The kind of failure.
         failure: Failure,
@@ -109,15 +109,15 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// What an instance runs as.
+/// The role of a running instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
-    /// Of a type without roles.
+    /// Running, for a type without roles.
     Started,
-    /// One of several, following.
+    /// A replica that follows a primary.
     Replica,
-    /// The one that takes writes.
+    /// The instance that accepts writes.
     Primary,
 }
 
@@ -131,43 +131,43 @@ impl fmt::Display for Role {
     }
 }
 
-/// How a call failed. The first seven are OCF's exit codes 1 to 6 and 9; the rest is what
-/// happens around an agent.
+/// The kind of failure. The first seven correspond to OCF exit codes 1 to 6 and 9; the others are detected outside the
+/// agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Failure {
-    /// It did not work. Another try here, or another node, may.
+    /// A generic failure. A retry on this or another node may succeed.
     Generic,
-    /// A parameter is wrong for this node: another node may have what it names.
+    /// A parameter is invalid on this node, but may be valid on another.
     Arguments,
-    /// The type has no such verb.
+    /// The type does not implement the verb.
     Unimplemented,
-    /// It lacks a right here.
+    /// Insufficient privileges on this node.
     Permission,
-    /// Something that it needs is not installed here.
+    /// A dependency is not installed on this node.
     NotInstalled,
-    /// A parameter is wrong everywhere.
+    /// A parameter is invalid on every node.
     NotConfigured,
-    /// It runs as primary, and is broken.
+    /// The resource is running as a primary, but has failed.
     FailedPrimary,
-    /// It took longer than its deadline, and was ended.
+    /// The call missed its deadline and was killed.
     TimedOut,
-    /// Its code ended by a signal.
+    /// The code of the type was killed by a signal.
     Crashed,
-    /// It answered with something that has no meaning.
+    /// The type returned an undefined status.
     Undefined,
     /// The type cannot be loaded on this node.
     NotLoadable,
-    /// The caller did not want to wait any longer.
+    /// The caller cancelled the call.
     Cancelled,
-    /// Somebody outside the cluster has what it needs, such as its address: it was not taken.
+    /// Something that the resource needs, such as its address, is in use outside the cluster and was not acquired.
     Conflict,
-    /// Its data is damaged, and is not mended without somebody who decides: it was left as it is.
+    /// The data is corrupt. It was left unchanged, because a repair needs an administrator's decision.
     Corrupt,
 }
 
 impl Failure {
-    /// Whether another try on the same node is pointless until somebody mends something there.
+    /// Whether a retry on the same node is pointless until an administrator fixes the cause.
     #[must_use]
     pub fn is_permanent_here(self) -> bool {
         matches!(
@@ -182,7 +182,7 @@ impl Failure {
         )
     }
 
-    /// Whether every node would fail alike.
+    /// Whether the call would fail on every node.
     #[must_use]
     pub fn is_permanent_everywhere(self) -> bool {
         self == Self::NotConfigured
@@ -193,18 +193,20 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Generic => "failed",
-            Self::Arguments => "a parameter is wrong on this node",
-            Self::Unimplemented => "the type cannot do that",
-            Self::Permission => "a right is missing",
-            Self::NotInstalled => "something it needs is not installed on this node",
-            Self::NotConfigured => "a parameter is wrong",
-            Self::FailedPrimary => "the primary is broken",
-            Self::TimedOut => "it took longer than its deadline",
-            Self::Crashed => "its code crashed",
-            Self::Undefined => "its answer has no meaning",
-            Self::NotLoadable => "its type cannot be loaded on this node",
-            Self::Cancelled => "it was cancelled",
-            Self::Conflict => "somebody else has what it needs",
+            Self::Arguments => "a parameter is invalid on this node",
+            Self::Unimplemented => "the resource type does not support the operation",
+            Self::Permission => "insufficient privileges",
+            Self::NotInstalled => "a dependency is not installed on this node",
+            Self::NotConfigured => "a parameter is invalid",
+            Self::FailedPrimary => "the primary has failed",
+            // An article matches "longer than its deadline" in stored events.
+            Self::TimedOut => "the operation took longer than its deadline",
+            Self::Crashed => "the operation crashed",
+            Self::Undefined => "the operation returned an undefined status",
+            Self::NotLoadable => "the resource type cannot be loaded on this node",
+            Self::Cancelled => "the operation was cancelled",
+            Self::Conflict => "a required address or device is already in use",
+            // This text is matched against stored failure reasons and must not change.
             Self::Corrupt => "its data is damaged",
         })
     }
@@ -223,8 +225,8 @@ mod tests {
 
     #[test]
     fn what_is_shown_is_a_sentence() {
-        let shown = Outcome::failed(Failure::TimedOut, "monitor, 20 s").to_string();
-        assert_eq!(shown, "it took longer than its deadline: monitor, 20 s");
+        let message = Outcome::failed(Failure::TimedOut, "monitor, 20 s").to_string();
+        assert_eq!(message, "the operation took longer than its deadline: monitor, 20 s");
         assert_eq!(Outcome::new(Verdict::Running { role: Role::Primary }).to_string(), "running as primary");
     }
 }

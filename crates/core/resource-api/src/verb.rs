@@ -6,47 +6,48 @@ use std::str::FromStr;
 
 /// An entry point of a resource type.
 ///
-/// The first eleven are those of the original's resource DLLs; the others come from OCF. Not every type
-/// has all of them: one that a type lacks ends with [`Failure::Unimplemented`](crate::Failure).
+/// The verbs up to `Control` come from Windows resource DLLs, and the others from OCF. A call to a verb that the type
+/// does not implement fails with [`Failure::Unimplemented`](crate::Failure).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verb {
-    /// Are the parameters right, and is everything here that it needs? Changes nothing.
+    /// Checks the parameters and the dependencies on this node. Has no side effects.
     Validate,
-    /// Does it run here, whoever started it? Changes nothing. Running or not are both good answers.
+    /// Checks whether the resource runs on this node, regardless of who started it. Has no side effects. Both "running"
+    /// and "not running" are valid results.
     Probe,
-    /// Make it run. Done when it is of use to clients.
+    /// Starts the resource. Completes when it can serve clients.
     Online,
-    /// End it in order. Done when nothing of it is left. Of one that does not run: done at once.
+    /// Stops the resource gracefully. Completes when it has stopped entirely, or immediately if it is not running.
     Offline,
-    /// End it at any price. The last resort before the node itself is given up.
+    /// Stops the resource forcibly. This is the last resort before the node itself is given up.
     Terminate,
-    /// A cheap look, often.
+    /// The quick, frequent health check.
     LooksAlive,
-    /// A thorough look, seldom.
+    /// The thorough, infrequent health check.
     IsAlive,
-    /// Take hold of what others must not use meanwhile, such as a reservation on a disk.
+    /// Acquires exclusive access, such as a disk reservation.
     Reserve,
-    /// Let go of it.
+    /// Releases the exclusive access.
     Release,
-    /// A type's own request; its words are in the call's arguments.
+    /// A type-specific request, passed in the call's arguments.
     Control,
-    /// From replica to primary.
+    /// Promotes a replica to primary.
     Promote,
-    /// From primary to replica.
+    /// Demotes a primary to replica.
     Demote,
-    /// Something happens or happened to other instances; told in the call's arguments.
+    /// Notifies the resource before or after an action on other instances, described in the call's arguments.
     Notify,
-    /// Leave for another node while running; the first half.
+    /// The first half of a live migration, on the source node.
     MigrateTo,
-    /// Arrive from another node while running; the second half.
+    /// The second half of a live migration, on the target node.
     MigrateFrom,
-    /// Take up changed parameters while running.
+    /// Applies changed parameters without a restart.
     Reload,
 }
 
 impl Verb {
-    /// All of them.
+    /// All verbs.
     pub const ALL: [Self; 16] = [
         Self::Validate,
         Self::Probe,
@@ -66,7 +67,7 @@ impl Verb {
         Self::Reload,
     ];
 
-    /// The word that stands for it in files and messages.
+    /// The keyword in files and messages.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -89,7 +90,7 @@ impl Verb {
         }
     }
 
-    /// Whether it only looks: then it may be cut short at any moment, and nobody needs to know.
+    /// Whether the verb has no side effects, so that it can be cancelled silently at any time.
     #[must_use]
     pub fn only_looks(self) -> bool {
         matches!(self, Self::Validate | Self::Probe | Self::LooksAlive | Self::IsAlive)
@@ -102,9 +103,9 @@ impl fmt::Display for Verb {
     }
 }
 
-/// No such verb.
+/// A string that is not a verb.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no verb of a resource type")]
+#[error("`{0}` is not an operation of a resource type")]
 pub struct UnknownVerb(pub String);
 
 impl FromStr for Verb {
