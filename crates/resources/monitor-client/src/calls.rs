@@ -1,4 +1,4 @@
-//! Calls that are not answered yet.
+//! Tracking of the requests that await a response from a monitor.
 
 use crate::drive::NotLoaded;
 use model::TypeName;
@@ -9,19 +9,19 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// After a call's deadline the monitor has so long to say so. It says it at once, so this is for a
-/// machine that is busy; after it the monitor is taken to hang.
+/// The time that a monitor has after a call's deadline to report the timeout. It normally does so immediately, so this
+/// only allows for a busy machine. Afterwards the monitor is considered hung.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// What is not answered yet; and once the monitor has ended, how.
+/// The pending requests and, once the monitor has exited, the reason.
 #[derive(Default)]
 pub(crate) struct Calls {
     last: u64,
     calls: BTreeMap<u64, Call>,
     lists: VecDeque<oneshot::Sender<Vec<TypeStanding>>>,
     descriptions: BTreeMap<TypeName, VecDeque<oneshot::Sender<Result<TypeDescription, String>>>>,
-    /// The longest look at each resource that is open: what a call may have to wait for at first, while it
-    /// is watched.
+    /// The health check state of each open resource. While a resource is watched, a call may have to wait for a running
+    /// check.
     looks: BTreeMap<ResourceId, Look>,
     ended: Option<String>,
     not_loaded: Option<NotLoaded>,
@@ -39,7 +39,7 @@ struct Call {
     answer: oneshot::Sender<Outcome>,
 }
 
-/// A call that was noted: its number, until when its answer is waited for, and where that comes.
+/// A registered call: its id, the deadline for its response, and the channel that delivers the response.
 pub(crate) struct Noted {
     pub(crate) call: u64,
     pub(crate) until: Instant,
@@ -47,24 +47,24 @@ pub(crate) struct Noted {
 }
 
 impl Calls {
-    /// Notes a call. The error is how the monitor has ended.
+    /// Registers a call. Fails with the exit reason if the monitor has exited.
     pub(crate) fn begin(&mut self, id: &ResourceId, verb: Verb, deadline: Duration) -> Result<Noted, String> {
-        if let Some(how) = &self.ended {
-            return Err(how.clone());
+        if let Some(reason) = &self.ended {
+            return Err(reason.clone());
         }
         self.last += 1;
-        let look = self.looks.get(id).filter(|look| look.watched).map_or(Duration::ZERO, |look| look.longest);
-        // A resource does one thing at a time: what was asked of it before comes first.
+        let check = self.looks.get(id).filter(|check| check.watched).map_or(Duration::ZERO, |check| check.longest);
+        // The calls for one resource run sequentially, so earlier calls delay this one.
         let before = self.calls.values().filter(|call| call.id == *id).map(|call| call.until).max();
-        let begins = before.unwrap_or_else(|| Instant::now() + look);
-        // A deadline of centuries is none.
+        let begins = before.unwrap_or_else(|| Instant::now() + check);
+        // The cap of about 136 years is effectively no timeout.
         let until = begins + deadline.min(Duration::from_secs(u64::from(u32::MAX))) + GRACE;
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         self.calls.insert(self.last, Call { id: id.clone(), verb, until, answer: sender });
-        Ok(Noted { call: self.last, until, answer })
+        Ok(Noted { call: self.last, until, answer: response })
     }
 
-    /// The answer is not waited for any more; whether it was still to come.
+    /// Stops waiting for a call. Returns whether it was still pending.
     pub(crate) fn forget(&mut self, call: u64) -> bool {
         self.calls.remove(&call).is_some()
     }
@@ -76,9 +76,9 @@ impl Calls {
     }
 
     pub(crate) fn list(&mut self) -> Option<oneshot::Receiver<Vec<TypeStanding>>> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         self.ended.is_none().then(|| self.lists.push_back(sender))?;
-        Some(answer)
+        Some(response)
     }
 
     pub(crate) fn listed(&mut self, types: Vec<TypeStanding>) {
@@ -91,9 +91,9 @@ impl Calls {
         &mut self,
         kind: &TypeName,
     ) -> Option<oneshot::Receiver<Result<TypeDescription, String>>> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         self.ended.is_none().then(|| self.descriptions.entry(kind.clone()).or_default().push_back(sender))?;
-        Some(answer)
+        Some(response)
     }
 
     pub(crate) fn described(&mut self, kind: &TypeName, described: Result<TypeDescription, String>) {
@@ -107,13 +107,13 @@ impl Calls {
     }
 
     pub(crate) fn opened(&mut self, id: ResourceId, checks: Checks) {
-        let taken = [
+        let timeouts = [
             (checks.looks_alive_ms, checks.looks_alive_deadline_ms),
             (checks.is_alive_ms, checks.is_alive_deadline_ms),
         ];
-        let taken = taken.into_iter().filter(|(every, _)| *every > 0).map(|(_, deadline)| deadline);
-        let longest = Duration::from_millis(taken.max().unwrap_or_default());
-        let watched = self.looks.get(&id).is_some_and(|look| look.watched);
+        let timeouts = timeouts.into_iter().filter(|(interval, _)| *interval > 0).map(|(_, deadline)| deadline);
+        let longest = Duration::from_millis(timeouts.max().unwrap_or_default());
+        let watched = self.looks.get(&id).is_some_and(|check| check.watched);
         self.looks.insert(id, Look { longest, watched });
     }
 
@@ -122,8 +122,8 @@ impl Calls {
     }
 
     pub(crate) fn watched(&mut self, id: &ResourceId, on: bool) {
-        if let Some(look) = self.looks.get_mut(id) {
-            look.watched = on;
+        if let Some(check) = self.looks.get_mut(id) {
+            check.watched = on;
         }
     }
 
@@ -131,16 +131,16 @@ impl Calls {
         self.looks.remove(id);
     }
 
-    /// It says why it ends.
-    pub(crate) fn not_loaded(&mut self, why: NotLoaded) {
-        self.not_loaded = Some(why);
+    /// Records the load failure that the monitor reports before it exits.
+    pub(crate) fn not_loaded(&mut self, failure: NotLoaded) {
+        self.not_loaded = Some(failure);
     }
 
-    /// The monitor has ended: everybody who waits is told. Returns why it could not load its plug-in.
-    pub(crate) fn end(&mut self, how: &str) -> Option<NotLoaded> {
-        self.ended = Some(how.to_owned());
-        for (_, Call { id, verb, answer, .. }) in std::mem::take(&mut self.calls) {
-            let _ = answer.send(crashed(&id, verb, how));
+    /// Fails all pending requests because the monitor has exited. Returns the plug-in load failure, if any.
+    pub(crate) fn end(&mut self, reason: &str) -> Option<NotLoaded> {
+        self.ended = Some(reason.to_owned());
+        for (_, Call { id, verb, answer: response, .. }) in std::mem::take(&mut self.calls) {
+            let _ = response.send(crashed(&id, verb, reason));
         }
         self.lists.clear();
         self.descriptions.clear();
@@ -148,7 +148,7 @@ impl Calls {
     }
 }
 
-/// What is answered for a monitor that has ended.
-pub(crate) fn crashed(id: &ResourceId, verb: Verb, how: &str) -> Outcome {
-    Outcome::failed(Failure::Crashed, format!("`{verb}` of {id}: the resource monitor {how}"))
+/// The outcome of a call to a monitor that has exited.
+pub(crate) fn crashed(id: &ResourceId, verb: Verb, reason: &str) -> Outcome {
+    Outcome::failed(Failure::Crashed, format!("`{verb}` of {id} failed because the resource monitor {reason}"))
 }

@@ -1,4 +1,4 @@
-//! The life of a monitor: its hello, what it says, whether it is still there, its end.
+//! The lifecycle of a monitor process: handshake, message dispatch, liveness checks and exit.
 
 use crate::monitor::Inner;
 use crate::program::{Spawned, StartError};
@@ -17,50 +17,51 @@ use tokio::process::Child;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// From a start to the hello. Loading a program takes milliseconds; this is for a machine that swaps.
+/// The time allowed from process start to the handshake. Startup takes milliseconds; the margin is for a machine that
+/// is swapping.
 const HELLO_MAX: Duration = Duration::from_secs(20);
 
-/// From one question whether it is there to the next.
+/// The interval between pings.
 const PING_EVERY: Duration = Duration::from_secs(5);
 
-/// So many questions in a row unanswered, and it is taken to hang. More than one, because a machine that
-/// stood still for a while finds one unanswered that was never given the time.
+/// The number of consecutive missed pings after which the monitor is considered hung. It is more than one because a
+/// stall of the whole machine can make the monitor miss a ping that it had no time to respond to.
 const PINGS_MISSED_MAX: u32 = 2;
 
-/// After the end of the process, or of its socket, the other one is waited for so long.
+/// The time to wait for the socket to close after the process exits, and vice versa.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// The end of a monitor.
+/// The details of a monitor's exit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct End {
-    /// What happened to it, as it follows on "the monitor": "ended by signal 9".
+    /// The reason, phrased to follow "the monitor": "was killed by signal 9".
     pub how: String,
-    /// The end of what it printed.
+    /// The last lines of the monitor's output.
     pub said: String,
-    /// Why it could not load its plug-in, if that is what it ended for.
+    /// The plug-in load failure, if that caused the exit.
     pub not_loaded: Option<NotLoaded>,
 }
 
-/// The reasons for which the library of a native plug-in cannot be used.
+/// The reasons why the library of a native plug-in cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotLoaded {
     /// Path of the library.
     pub library: PathBuf,
-    /// How far it came.
+    /// The stage that failed.
     pub stage: LoadStage,
-    /// What is wrong: a sentence each.
+    /// The problems, one sentence each.
     pub problems: Vec<String>,
 }
 
-/// Waits for the hello and looks after the monitor from then on, in the background.
+/// Waits for the handshake, then supervises the monitor in a background task.
 pub(crate) async fn begin(
     mut spawned: Spawned,
     inner: Arc<Inner>,
-    to_write: mpsc::UnboundedReceiver<ToMonitor>,
+    outgoing: mpsc::UnboundedReceiver<ToMonitor>,
 ) -> Result<(), StartError> {
     let (reader, writer) = spawned.socket.into_split();
     let mut reader = Reader::new(reader);
-    tokio::spawn(write(writer, to_write));
+    tokio::spawn(write(writer, outgoing));
     let hello = match timeout(HELLO_MAX, reader.next()).await {
         Err(_) => {
             end(&mut spawned.child).await;
@@ -69,7 +70,7 @@ pub(crate) async fn begin(
         Ok(Ok(Some(FromMonitor::Hello { hello }))) => hello,
         Ok(other) => {
             let how = match other {
-                Ok(Some(_)) => "did not say hello, and was killed".to_owned(),
+                Ok(Some(_)) => "did not send a handshake and was killed".to_owned(),
                 Ok(None) => how_ended(&mut spawned.child).await,
                 Err(error) => format!("{error}, and was killed"),
             };
@@ -86,8 +87,8 @@ pub(crate) async fn begin(
     tokio::spawn(async move {
         let mut process = Process { child: Some(child), inner: inner.clone() };
         let Some(child) = &mut process.child else { return };
-        let how = live(child, reader, &inner).await;
-        inner.end(how, printed.last_lines().await);
+        let reason = live(child, reader, &inner).await;
+        inner.end(reason, printed.last_lines().await);
     });
     Ok(())
 }
@@ -106,60 +107,60 @@ impl Drop for Process {
     }
 }
 
-/// Until its end, and how that came.
+/// Supervises the monitor until it exits, and returns the reason.
 async fn live(child: &mut Child, mut reader: Reader, inner: &Inner) -> String {
-    let how = tokio::select! {
-        how = listen(&mut reader, inner) => how,
-        how = watch(inner) => Some(how),
-        why = condemned(inner) => Some(why),
+    let exit_reason = tokio::select! {
+        exit_reason = listen(&mut reader, inner) => exit_reason,
+        exit_reason = watch(inner) => Some(exit_reason),
+        reason = condemned(inner) => Some(reason),
         status = child.wait() => {
-            // What it said before its end is still to be read.
+            // Messages sent before the exit may still be unread.
             let _ = timeout(LAST_WORDS, listen(&mut reader, inner)).await;
             return status.map_or_else(|error| error.to_string(), describe);
         }
     };
-    let how = match how {
-        Some(how) => how,
+    let exit_reason = match exit_reason {
+        Some(exit_reason) => exit_reason,
         None => how_ended(child).await,
     };
     end(child).await;
-    how
+    exit_reason
 }
 
-/// Waits until somebody wants it killed, and why.
+/// Waits for a request to kill the monitor, and returns its reason.
 async fn condemned(inner: &Inner) -> String {
-    let mut condemned = inner.condemned.subscribe();
-    match condemned.wait_for(Option::is_some).await.map(|why| why.clone()) {
-        Ok(Some(why)) => why,
-        // The sender lives as long as this.
+    let mut requests = inner.condemned.subscribe();
+    match requests.wait_for(Option::is_some).await.map(|reason| reason.clone()) {
+        Ok(Some(reason)) => reason,
+        // Unreachable: `inner` owns the sender.
         _ => std::future::pending().await,
     }
 }
 
-/// Its socket is closed: has it ended?
+/// Waits briefly for the process to exit after its socket has closed, and returns the reason.
 async fn how_ended(child: &mut Child) -> String {
     match timeout(LAST_WORDS, child.wait()).await {
         Ok(Ok(status)) => describe(status),
-        Ok(Err(error)) => format!("ended: {error}"),
-        Err(_) => "closed its socket, and was killed".to_owned(),
+        Ok(Err(error)) => format!("exited with unknown status ({error})"),
+        Err(_) => "closed its socket and was killed".to_owned(),
     }
 }
 
 fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(code), _) => format!("ended with exit code {code}"),
-        (None, signal) => format!("was ended by signal {}", signal.unwrap_or_default()),
+        (Some(code), _) => format!("exited with code {code}"),
+        (None, signal) => format!("was killed by signal {}", signal.unwrap_or_default()),
     }
 }
 
-/// The process alone: what its resources run is not its own.
+/// Kills only the monitor process. The processes of its resources keep running.
 async fn end(child: &mut Child) {
-    // It has ended already, or cannot refuse.
+    // An error means that it has already exited; SIGKILL cannot be caught.
     let _ = child.start_kill();
     let _ = timeout(LAST_WORDS, child.wait()).await;
 }
 
-/// Takes what it says; ends with nothing if it closed its socket, or with what is wrong with it.
+/// Dispatches the monitor's messages. Returns `None` if it closes its socket, or the protocol error.
 pub(crate) async fn listen(reader: &mut Reader, inner: &Inner) -> Option<String> {
     loop {
         match reader.next().await {
@@ -198,7 +199,7 @@ fn take(inner: &Inner, message: FromMonitor) {
     }
 }
 
-/// Asks whether it is there, until it is not.
+/// Pings the monitor until it stops responding, and returns the reason for killing it.
 async fn watch(inner: &Inner) -> String {
     let (mut nonce, mut missed) = (0, 0);
     loop {
@@ -208,29 +209,29 @@ async fn watch(inner: &Inner) -> String {
         missed = if *inner.pongs.borrow() == nonce { 0 } else { missed + 1 };
         if missed >= PINGS_MISSED_MAX {
             let silence = PING_EVERY.as_secs() * u64::from(missed);
-            return format!("was silent for {silence} s, and was killed");
+            return format!("did not respond for {silence} s and was killed");
         }
     }
 }
 
-async fn write(mut to: OwnedWriteHalf, mut messages: mpsc::UnboundedReceiver<ToMonitor>) {
+async fn write(mut socket: OwnedWriteHalf, mut messages: mpsc::UnboundedReceiver<ToMonitor>) {
     while let Some(message) = messages.recv().await {
         let Ok(bytes) = encode(&message) else {
             tracing::error!("a message to a resource monitor is too long and was not sent");
             continue;
         };
-        if to.write_all(&bytes).await.is_err() {
+        if socket.write_all(&bytes).await.is_err() {
             return;
         }
     }
 }
 
-/// An error may repeat what the monitor said: only a sentence of it, and nothing that commands a terminal.
+/// An error may quote the monitor's data, so it is truncated and stripped of terminal control characters.
 fn frame_error_text(error: &FrameError) -> String {
     error.to_string().chars().filter(|c| !c.is_control()).take(200).collect()
 }
 
-/// What it says, cut into messages.
+/// Decodes the messages on a monitor's socket.
 pub(crate) struct Reader {
     from: OwnedReadHalf,
     decoder: Decoder,
@@ -241,7 +242,7 @@ impl Reader {
         Self { from, decoder: Decoder::default() }
     }
 
-    /// The next message; nothing at the end; or what is wrong with it, as it follows on "the monitor".
+    /// Returns the next message, or `None` at the end of the stream. The error is phrased to follow "the monitor".
     async fn next(&mut self) -> Result<Option<FromMonitor>, String> {
         let mut buffer = vec![0; 16 << 10];
         loop {
@@ -253,7 +254,7 @@ impl Reader {
             match self.from.read(&mut buffer).await {
                 // A process that was killed resets its socket.
                 Ok(0) | Err(_) if !self.decoder.is_in_the_middle() => return Ok(None),
-                Ok(0) | Err(_) => return Err("ended in the middle of a message".to_owned()),
+                Ok(0) | Err(_) => return Err("closed its socket in the middle of a message".to_owned()),
                 Ok(count) => self.decoder.feed(&buffer[..count]),
             }
         }

@@ -1,6 +1,6 @@
-//! A door for the fuzz targets: a monitor that is nothing but what it says.
+//! An entry point for fuzz targets: a monitor that consists only of a socket.
 //!
-//! Nothing here is called by the daemon. What is said is read by the code that reads it from a process.
+//! The daemon does not call this module. The socket is read by the same code as that of a real monitor.
 
 use crate::drive::{Reader, listen};
 use crate::monitor::{Inner, Monitor};
@@ -8,20 +8,20 @@ use crate::news::Telling;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
-/// A monitor without a process, whose hello has been heard: it says what comes from this socket, and ends
-/// when that does or is no message. What it is told reaches nobody.
+/// Creates a monitor without a process, as if the handshake had completed. It reads messages from `socket` and exits
+/// when the socket closes or a frame is invalid. Messages sent to it are discarded.
 ///
 /// # Panics
 /// Outside a tokio runtime.
 #[must_use]
-pub fn monitor(says: UnixStream, news: Telling) -> Monitor {
+pub fn monitor(socket: UnixStream, events: Telling) -> Monitor {
     let (to, _) = mpsc::unbounded_channel();
-    let inner = Inner::new(0, to, news);
-    let kept = inner.clone();
+    let inner = Inner::new(0, to, events);
+    let task_inner = inner.clone();
     tokio::spawn(async move {
-        let (reader, _writer) = says.into_split();
-        let how = listen(&mut Reader::new(reader), &kept).await;
-        kept.end(how.unwrap_or_else(|| "closed its socket".to_owned()), String::new());
+        let (reader, _writer) = socket.into_split();
+        let reason = listen(&mut Reader::new(reader), &task_inner).await;
+        task_inner.end(reason.unwrap_or_else(|| "closed its socket".to_owned()), String::new());
     });
     Monitor(inner)
 }

@@ -1,19 +1,18 @@
-//! The other end of a resource monitor: starts one, asks it, and notices its end.
+//! The client of a resource monitor: starts the process, sends requests and detects its exit.
 //!
-//! A monitor runs foreign code, so nothing about it is trusted:
+//! A monitor runs third-party code, so it is not trusted:
 //!
-//! * Its frames are bounded and read as data; what is no message ends it.
-//! * It is asked whether it is there. One that is silent is killed.
-//! * A call that is not answered some time after its deadline is answered here, and costs the monitor
-//!   its life: it had the time, and did not keep to it.
-//! * What it tells unasked waits bounded, however much it tells: the latest of each resource.
-//! * What it prints goes to the log, bounded.
+//! * Its frames are limited in size and treated as data. A malformed frame gets it killed.
+//! * It is pinged periodically, and killed if it does not respond.
+//! * If a call has no response shortly after its deadline, the client reports a timeout and kills the monitor.
+//! * Its unsolicited events are held in a bounded queue, which keeps only the latest for each resource.
+//! * Its output is logged with a rate limit.
 //!
-//! Whoever waits for a call gets an answer in any case: [`Failure::Crashed`](resource_api::Failure) if
-//! the monitor ended meanwhile. What the monitor's resources run is not touched by its end.
+//! Every call gets a result, which is [`Failure::Crashed`](resource_api::Failure) if the monitor exits first. The exit
+//! of a monitor does not affect its running resources.
 //!
-//! Deliberately absent: starting it again, and knowing what it should look after. That is its owner's:
-//! the daemon's supervisor, or `steadfast type test`.
+//! Restarting a monitor and restoring its resources is left to the caller: the daemon's supervisor or
+//! `steadfast type test`.
 
 mod calls;
 mod drive;

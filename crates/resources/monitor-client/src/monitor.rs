@@ -1,10 +1,10 @@
-//! A monitor that runs, and what can be asked of it.
+//! The handle of a running monitor, and the requests that it accepts.
 
 use crate::calls::{Calls, Noted, crashed};
 use crate::drive::{self, End};
 use crate::news::Telling;
 use crate::program::{Program, StartError, spawn};
-use model::{GroupName, Moment, ResourceName, TypeName};
+use model::{GroupName, HumanDuration, Moment, ResourceName, TypeName};
 use resource_api::message::{Hello, Place, TypeStanding};
 use resource_api::{Cluster, Failure, Instance, Note, Outcome, ResourceId, ToMonitor, TypeDescription, Verb};
 use std::collections::BTreeMap;
@@ -15,12 +15,12 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{timeout, timeout_at};
 
-/// The monitor has ended, or did not answer in time.
+/// The monitor has exited or did not respond in time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the resource monitor {0}")]
 pub struct Lost(pub String);
 
-/// A monitor that runs. Clones are handles on the same one.
+/// A handle of a running monitor. Clones refer to the same process.
 #[derive(Clone)]
 pub struct Monitor(pub(crate) Arc<Inner>);
 
@@ -29,11 +29,11 @@ pub(crate) struct Inner {
     pub(crate) to: mpsc::UnboundedSender<ToMonitor>,
     pub(crate) calls: Mutex<Calls>,
     pub(crate) news: Telling,
-    /// Why it is to be killed, from whoever finds out first.
+    /// The reason of the first request to kill the monitor.
     pub(crate) condemned: watch::Sender<Option<String>>,
     pub(crate) ended: watch::Sender<Option<Arc<End>>>,
     pub(crate) pongs: watch::Sender<u64>,
-    /// It is not killed when the runtime shuts down.
+    /// If set, the monitor is not killed when the runtime shuts down.
     pub(crate) is_detached: AtomicBool,
 }
 
@@ -51,11 +51,11 @@ impl Inner {
         })
     }
 
-    /// It has ended: everybody who waits is told.
-    pub(crate) fn end(&self, how: String, said: String) {
-        let not_loaded = self.calls().end(&how);
+    /// Records the exit and notifies all waiters.
+    pub(crate) fn end(&self, reason: String, output: String) {
+        let not_loaded = self.calls().end(&reason);
         self.news.end();
-        self.ended.send_replace(Some(Arc::new(End { how, said, not_loaded })));
+        self.ended.send_replace(Some(Arc::new(End { how: reason, said: output, not_loaded })));
     }
 
     pub(crate) fn calls(&self) -> MutexGuard<'_, Calls> {
@@ -63,7 +63,7 @@ impl Inner {
     }
 
     fn say(&self, message: ToMonitor) {
-        // Fails only once it has ended, which whoever waits is told.
+        // Fails only after the monitor has exited, which waiters learn separately.
         let _ = self.to.send(message);
     }
 }
@@ -74,7 +74,7 @@ impl std::fmt::Debug for Monitor {
     }
 }
 
-/// A call whose future is dropped is cancelled.
+/// Cancels a call when its future is dropped.
 struct Cancelled<'m>(&'m Inner, u64);
 
 impl Drop for Cancelled<'_> {
@@ -86,10 +86,10 @@ impl Drop for Cancelled<'_> {
 }
 
 impl Monitor {
-    /// Starts a monitor and waits for its hello. It enters the cgroup, if one is given.
+    /// Starts a monitor, in `cgroup` if one is given, and waits for the handshake.
     ///
     /// # Errors
-    /// [`StartError`]. Nothing is left running then.
+    /// [`StartError`] if the process cannot be started or the handshake fails. No process is left running.
     pub async fn start(
         program: &Program,
         place: Place,
@@ -97,65 +97,65 @@ impl Monitor {
         news: Telling,
     ) -> Result<Self, StartError> {
         let spawned = spawn(program, cgroup)?;
-        let (to, to_write) = mpsc::unbounded_channel();
+        let (to, outgoing) = mpsc::unbounded_channel();
         let ours = Hello::ours(concat!("steadfast ", env!("CARGO_PKG_VERSION")));
         let inner = Inner::new(spawned.pid, to, news);
         inner.say(ToMonitor::Hello { hello: ours, place });
-        drive::begin(spawned, inner.clone(), to_write).await?;
+        drive::begin(spawned, inner.clone(), outgoing).await?;
         Ok(Self(inner))
     }
 
-    /// Its process.
+    /// The process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.0.pid
     }
 
-    /// From now on this resource may be asked for; of one that is known: with these parameters.
+    /// Registers a resource for calls, or updates the parameters of an open one.
     pub fn open(&self, instance: Instance) {
         self.0.calls().opened(instance.id.clone(), instance.checks);
         self.0.say(ToMonitor::Open { instance });
     }
 
-    /// Forgets a resource. What runs goes on running.
+    /// Unregisters a resource without stopping it.
     pub fn close(&self, id: &ResourceId) {
         self.0.calls().closed(id);
         self.0.say(ToMonitor::Close { id: id.clone() });
     }
 
-    /// Looks after a resource, or stops doing so.
+    /// Starts or stops monitoring a resource.
     pub fn watch(&self, id: &ResourceId, on: bool) {
         self.0.calls().watched(id, on);
         self.0.say(ToMonitor::Watch { id: id.clone(), on });
     }
 
-    /// Tells what was noted, before its start or elsewhere.
+    /// Sends a note that was set before this monitor started, or elsewhere.
     pub fn note(&self, note: Note) {
         self.0.say(ToMonitor::Note { note });
     }
 
-    /// Tells how the cluster is, from now on.
+    /// Updates the cluster state that agents can query.
     pub fn cluster(&self, cluster: Cluster) {
         self.0.say(ToMonitor::Cluster { cluster });
     }
 
-    /// A group may run there until then, on CLOCK_BOOTTIME; `stops` is what goes first if that passes.
+    /// Allows a group to run until a CLOCK_BOOTTIME deadline. `stops` is the stop order if the deadline passes.
     pub fn lease(&self, group: GroupName, until: Moment, stops: Vec<Vec<ResourceName>>) {
         self.0.say(ToMonitor::Lease { group, until_boot_ns: boot_ns(until), stops });
     }
 
-    /// Groups that are leased may run until then.
+    /// Extends the deadline of leased groups.
     pub fn renew(&self, groups: Vec<GroupName>, until: Moment) {
         self.0.say(ToMonitor::Renew { groups, until_boot_ns: boot_ns(until) });
     }
 
-    /// Nothing of a group runs there any more.
+    /// Removes the deadline of a group that no longer runs on this node.
     pub fn unlease(&self, group: GroupName) {
         self.0.say(ToMonitor::Unlease { group });
     }
 
-    /// Asks for something to be done. Dropping the future cancels it. An answer comes in any case: a
-    /// monitor that lets its deadline pass is killed.
+    /// Runs an operation; dropping the future cancels it. It always returns an outcome, because a monitor that misses
+    /// the deadline is killed.
     pub async fn call(
         &self,
         id: &ResourceId,
@@ -163,74 +163,75 @@ impl Monitor {
         deadline: Duration,
         arguments: BTreeMap<String, String>,
     ) -> Outcome {
-        let noted = self.0.calls().begin(id, verb, deadline);
-        let Noted { call, until, answer } = match noted {
-            Ok(noted) => noted,
-            Err(how) => return crashed(id, verb, &how),
+        let registered = self.0.calls().begin(id, verb, deadline);
+        let Noted { call, until, answer: response } = match registered {
+            Ok(registered) => registered,
+            Err(reason) => return crashed(id, verb, &reason),
         };
-        let cancelled = Cancelled(&self.0, call);
-        // Rounded up: no time at all would be something else.
+        let cancel_guard = Cancelled(&self.0, call);
+        // Round up, so that a short timeout does not become zero.
         let deadline_ms = u64::try_from(deadline.as_micros().div_ceil(1000).max(1)).unwrap_or(u64::MAX);
         self.0.say(ToMonitor::Call { call, id: id.clone(), verb, deadline_ms, arguments });
-        let outcome = match timeout_at(until, answer).await {
+        let outcome = match timeout_at(until, response).await {
             Ok(Ok(outcome)) => outcome,
-            // The sender is dropped with the monitor's end alone, and that answers first.
-            Ok(Err(_)) => crashed(id, verb, "has ended"),
+            // The sender is dropped only when the monitor exits, and a response is sent before that.
+            Ok(Err(_)) => crashed(id, verb, "has exited"),
             Err(_) => {
-                let how = format!("did not answer `{verb}` of {id}, which had {deadline_ms} ms");
-                self.kill(format!("{how}, and was killed"));
-                Outcome::failed(Failure::TimedOut, format!("the resource monitor {how}"))
+                let allowed = HumanDuration::from_ms(deadline_ms);
+                let reason = format!("did not respond to `{verb}` of {id} within {allowed}");
+                self.kill(format!("{reason} and was killed"));
+                Outcome::failed(Failure::TimedOut, format!("the resource monitor {reason}"))
             }
         };
-        drop(cancelled);
+        drop(cancel_guard);
         outcome
     }
 
-    /// The types that it has.
+    /// Lists the types that the monitor provides.
     ///
     /// # Errors
-    /// [`Lost`].
+    /// [`MonitorLostError`] if the monitor has exited or does not respond within `limit`.
     pub async fn types(&self, limit: Duration) -> Result<Vec<TypeStanding>, Lost> {
-        let answer = self.0.calls().list();
+        let response = self.0.calls().list();
         self.0.say(ToMonitor::List);
-        self.answer(answer, limit, "was asked for its types").await
+        self.answer(response, limit, "list its resource types").await
     }
 
-    /// What a type is; the inner error is why it does not say.
+    /// Requests the description of a type. The inner error is the reason why there is none.
     ///
     /// # Errors
-    /// [`Lost`].
+    /// [`MonitorLostError`] if the monitor has exited or does not respond within `limit`.
     pub async fn describe(
         &self,
         kind: &TypeName,
         limit: Duration,
     ) -> Result<Result<TypeDescription, String>, Lost> {
-        let answer = self.0.calls().describe(kind);
+        let response = self.0.calls().describe(kind);
         self.0.say(ToMonitor::Describe { kind: kind.clone() });
-        self.answer(answer, limit, &format!("was asked what {kind} is")).await
+        self.answer(response, limit, &format!("describe resource type {kind}")).await
     }
 
     async fn answer<T>(
         &self,
-        answer: Option<tokio::sync::oneshot::Receiver<T>>,
+        response: Option<tokio::sync::oneshot::Receiver<T>>,
         limit: Duration,
-        what: &str,
+        action: &str,
     ) -> Result<T, Lost> {
-        let Some(answer) = answer else { return Err(self.lost()) };
-        match timeout(limit, answer).await {
-            Ok(Ok(answer)) => Ok(answer),
+        let Some(response) = response else { return Err(self.lost()) };
+        match timeout(limit, response).await {
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(_)) => Err(self.lost()),
-            Err(_) => Err(Lost(format!("{what}, and has not answered within {} s", limit.as_secs()))),
+            Err(_) => Err(Lost(format!("did not {action} within {}", HumanDuration(limit)))),
         }
     }
 
     fn lost(&self) -> Lost {
-        Lost(self.0.ended.borrow().as_ref().map_or_else(|| "has ended".to_owned(), |end| end.how.clone()))
+        Lost(self.0.ended.borrow().as_ref().map_or_else(|| "has exited".to_owned(), |end| end.how.clone()))
     }
 
-    /// Kills it; `how` is what its end is told as. What runs goes on running.
-    pub fn kill(&self, how: String) {
-        self.0.condemned.send_if_modified(|known| known.is_none() && known.replace(how).is_none());
+    /// Kills the monitor and reports `reason` as the cause of its exit. Running resources are not stopped.
+    pub fn kill(&self, reason: String) {
+        self.0.condemned.send_if_modified(|known| known.is_none() && known.replace(reason).is_none());
     }
 
     /// Lets it outlive this process, so that it enforces its deadlines. Returns once it has read all earlier messages.
@@ -243,21 +244,22 @@ impl Monitor {
         self.types(limit).await.map(drop)
     }
 
-    /// Asks it to end, and kills it if it does not within this. What runs goes on running.
+    /// Requests the monitor to exit, and kills it if it has not done so within `limit`. Running resources are not
+    /// stopped.
     pub async fn quit(&self, limit: Duration) {
         self.0.say(ToMonitor::Quit);
         if timeout(limit, self.ended()).await.is_err() {
-            self.kill("did not end when it was asked to, and was killed".to_owned());
+            self.kill("did not exit on request and was killed".to_owned());
             self.ended().await;
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the monitor to exit.
     pub async fn ended(&self) -> Arc<End> {
         let mut ended = self.0.ended.subscribe();
         match ended.wait_for(Option::is_some).await.map(|end| end.clone()) {
             Ok(Some(end)) => end,
-            // Its sender lives as long as this handle.
+            // Unreachable: this handle keeps the sender alive.
             _ => std::future::pending().await,
         }
     }

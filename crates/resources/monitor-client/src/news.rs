@@ -1,9 +1,9 @@
-//! Messages that a monitor sends unasked, kept until somebody reads them.
+//! The queue of unsolicited events from a monitor.
 //!
-//! A resource that flaps, or a monitor that has lost its mind, may tell faster than anybody listens. So
-//! what waits is bounded by construction: of each resource that is open no more than its latest state,
-//! with the count of those that it overtook, and who else has its address; of each note the latest, and no more of them than are ever
-//! kept. What is told of a resource that was not opened is nobody's, and is dropped.
+//! A flapping resource or a faulty monitor can send events faster than they are read, so the queue is bounded by
+//! construction. For each open resource it holds only the latest state, with the number of states that it superseded,
+//! and the latest address conflict. It holds the latest value of each note, up to [`Notes::MAX`] notes. Events about
+//! resources that are not open are dropped.
 
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::notes::NoteAbout;
@@ -11,32 +11,31 @@ use resource_api::{Latest, Note, Notes, Outcome, ResourceId};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// Something that a monitor told unasked.
+/// An unsolicited event from a monitor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum News {
-    /// A watched resource is not any more as it was.
+    /// The state of a watched resource has changed.
     Changed {
         /// The resource that changed.
         id: ResourceId,
-        /// How it is now.
+        /// The new state.
         outcome: Outcome,
-        /// What noticed the change.
+        /// How the change was detected.
         noticed_by: NoticedBy,
-        /// How many changes before this one nobody has heard of, because it overtook them.
+        /// The number of earlier changes that this one superseded before they were read.
         left_out: u64,
     },
-    /// An agent noted something. Whoever keeps the monitor keeps the notes, and tells them to its
-    /// successor.
+    /// An agent has set a note. The monitor's supervisor stores the notes and sends them to its successor.
     Noted(Note),
     /// Another host uses the address of a resource.
     DuplicateAddress(DuplicateAddress),
 }
 
-/// The end at which news come in: for [`Monitor::start`](crate::Monitor::start).
+/// The sending half of the queue, for [`Monitor::start`](crate::Monitor::start).
 #[derive(Debug)]
 pub struct Telling(Arc<Shared>);
 
-/// The end at which they are heard.
+/// The receiving half of the queue.
 #[derive(Debug)]
 pub struct Hearing(Arc<Shared>);
 
@@ -60,7 +59,7 @@ enum About {
     Address(ResourceId),
 }
 
-/// Both ends, for one monitor.
+/// Creates the event queue for one monitor.
 #[must_use]
 pub fn news() -> (Telling, Hearing) {
     let shared = Arc::<Shared>::default();
@@ -74,41 +73,41 @@ impl Shared {
 }
 
 impl Telling {
-    /// A resource that is open has changed.
+    /// Queues a state change of an open resource.
     pub(crate) fn changed(&self, id: ResourceId, outcome: Outcome, noticed_by: NoticedBy, left_out: u64) {
-        self.0.waiting().news.push(About::State(id.clone()), |before| {
-            let before = match before {
+        self.0.waiting().news.push(About::State(id.clone()), |previous| {
+            let previous = match previous {
                 Some(News::Changed { left_out, .. }) => left_out.saturating_add(1),
                 _ => 0,
             };
-            News::Changed { id, outcome, noticed_by, left_out: left_out.saturating_add(before) }
+            News::Changed { id, outcome, noticed_by, left_out: left_out.saturating_add(previous) }
         });
         self.0.more.notify_one();
     }
 
-    /// An agent noted something. What is longer, or more, than is ever kept is dropped.
+    /// Queues a note. Notes that exceed the size or count limit are dropped.
     pub(crate) fn noted(&self, note: Note) {
-        let mut waiting = self.0.waiting();
-        if note.is_too_long() || waiting.notes >= Notes::MAX {
+        let mut queue = self.0.waiting();
+        if note.is_too_long() || queue.notes >= Notes::MAX {
             return;
         }
-        let mut new = 1;
-        waiting.news.push(About::Note(note.about()), |before| {
-            new -= usize::from(before.is_some());
+        let mut added = 1;
+        queue.news.push(About::Note(note.about()), |previous| {
+            added -= usize::from(previous.is_some());
             News::Noted(note)
         });
-        waiting.notes += new;
+        queue.notes += added;
         self.0.more.notify_one();
     }
 
-    /// Another host uses the address of a resource that is open.
+    /// Queues an address conflict of an open resource.
     pub(crate) fn found_duplicate(&self, found: DuplicateAddress) {
-        let about = About::Address(found.id.clone());
-        self.0.waiting().news.push(about, |_| News::DuplicateAddress(found));
+        let key = About::Address(found.id.clone());
+        self.0.waiting().news.push(key, |_| News::DuplicateAddress(found));
         self.0.more.notify_one();
     }
 
-    /// Nothing more will come.
+    /// Marks the end of the event stream.
     pub(crate) fn end(&self) {
         self.0.waiting().ended = true;
         self.0.more.notify_one();
@@ -116,23 +115,24 @@ impl Telling {
 }
 
 impl Hearing {
-    /// All that waits, as soon as there is something; nothing, once the monitor has ended and all was heard.
+    /// Waits for events and returns all that are queued. Returns none once the monitor has exited and the queue is
+    /// empty.
     pub async fn next(&mut self) -> Vec<News> {
         loop {
-            let (waits, ended) = self.now();
-            if ended || !waits.is_empty() {
-                return waits;
+            let (events, ended) = self.now();
+            if ended || !events.is_empty() {
+                return events;
             }
             self.0.more.notified().await;
         }
     }
 
-    /// All that waits at this moment, and whether the monitor has ended.
+    /// Returns the queued events without waiting, and whether the monitor has exited.
     #[must_use]
     pub fn now(&mut self) -> (Vec<News>, bool) {
-        let mut waiting = self.0.waiting();
-        waiting.notes = 0;
-        (std::iter::from_fn(|| waiting.news.pop()).collect(), waiting.ended)
+        let mut queue = self.0.waiting();
+        queue.notes = 0;
+        (std::iter::from_fn(|| queue.news.pop()).collect(), queue.ended)
     }
 }
 
@@ -165,8 +165,8 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let (news, ended) = runtime.block_on(async {
             let (ours, mut theirs) = UnixStream::pair().unwrap();
-            let (telling, mut hearing) = news();
-            let monitor = crate::fuzzing::monitor(ours, telling);
+            let (sender, mut receiver) = news();
+            let monitor = crate::fuzzing::monitor(ours, sender);
             for name in ["a", "b"] {
                 let (kind, parameters) = ("dummy".parse().unwrap(), BTreeMap::new());
                 monitor.open(Instance {
@@ -181,7 +181,7 @@ mod tests {
                 let outcome = if number % 2 == 0 { Outcome::running() } else { Outcome::not_running() };
                 theirs.write_all(&changed("a", outcome)).await.unwrap();
                 if number % 100 == 0 {
-                    // Whose is that?
+                    // A resource that is not open, and an oversized note: both must be dropped.
                     theirs.write_all(&changed(&format!("x{number}"), Outcome::not_running())).await.unwrap();
                     theirs.write_all(&noted(7, &"x".repeat(Notes::TEXT_MAX_BYTES + 1))).await.unwrap();
                 }
@@ -193,12 +193,12 @@ mod tests {
             theirs.write_all(&changed("b", Outcome::not_running())).await.unwrap();
             drop(theirs);
             monitor.ended().await;
-            hearing.now()
+            receiver.now()
         });
         assert!(ended);
         let states: Vec<_> = news
             .iter()
-            .filter_map(|one| match one {
+            .filter_map(|event| match event {
                 News::Changed { id, outcome, left_out, .. } => Some((id, outcome, *left_out)),
                 News::Noted(_) | News::DuplicateAddress(_) => None,
             })

@@ -1,4 +1,4 @@
-//! The output of a monitor: written to the log line by line, up to a limit. Its end is kept.
+//! The output of a monitor, logged line by line with a rate limit. The last lines are kept.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,18 +7,18 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Longer lines are cut.
+/// Longer lines are truncated.
 const LINE_BYTES_MAX: usize = 1 << 10;
 
-/// How many lines are kept for the event that tells of the monitor's end.
+/// The number of lines kept for the event that reports the monitor's exit.
 const KEPT_LINES: usize = 10;
 
-/// So many lines in so long go to the log; what is more is counted. A plug-in in a loop would otherwise
-/// push everything else out of the journal.
+/// The number of lines logged per `RATE_LIMIT_INTERVAL`; further lines are only counted. Otherwise a plug-in in a loop
+/// would push everything else out of the journal.
 const LINES_MAX: u32 = 100;
 const PER: Duration = Duration::from_secs(10);
 
-/// How long the end of the output is waited for after the end of the process. A child of it may keep the pipe open.
+/// The time to wait for the end of the output after the process exits. A child process may keep the pipe open.
 const DRAIN_MAX: Duration = Duration::from_millis(100);
 
 /// A monitor's output, and the task that reads it.
@@ -29,14 +29,15 @@ pub(crate) struct Printed {
 }
 
 impl Printed {
-    /// Reads to the end, in the background.
-    pub(crate) fn read(what: &str, from: Option<impl AsyncRead + Unpin + Send + 'static>) -> Self {
+    /// Reads the output to its end in a background task.
+    pub(crate) fn read(monitor_name: &str, pipe: Option<impl AsyncRead + Unpin + Send + 'static>) -> Self {
         let kept = KeptLines::default();
-        let reader = from.map(|from| tokio::spawn(kept.clone().lines(what.to_owned(), from)));
+        let reader = pipe.map(|pipe| tokio::spawn(kept.clone().lines(monitor_name.to_owned(), pipe)));
         Self { kept, reader }
     }
 
-    /// The last lines of a process that has ended. The very last one mostly says why, and may still be in the pipe.
+    /// The last lines of a process that has exited. The final line usually gives the reason, and may still be in the
+    /// pipe.
     pub(crate) async fn last_lines(self) -> String {
         if let Some(reader) = self.reader {
             let _ = tokio::time::timeout(DRAIN_MAX, reader).await;
@@ -54,10 +55,10 @@ impl KeptLines {
         lines.iter().map(String::as_str).collect::<Vec<_>>().join(" | ")
     }
 
-    async fn lines(self, what: String, mut from: impl AsyncRead + Unpin) {
-        let mut log = Log { what, since: Instant::now(), lines: 0, dropped: 0 };
+    async fn lines(self, monitor_name: String, mut pipe: impl AsyncRead + Unpin) {
+        let mut log = Log { what: monitor_name, since: Instant::now(), lines: 0, dropped: 0 };
         let (mut buffer, mut line) = ([0; 4096], Vec::new());
-        while let Ok(count @ 1..) = from.read(&mut buffer).await {
+        while let Ok(count @ 1..) = pipe.read(&mut buffer).await {
             for byte in &buffer[..count] {
                 if *byte == b'\n' {
                     self.line(&mut log, &line);
@@ -94,7 +95,7 @@ impl Log {
     fn line(&mut self, text: &str) {
         if self.since.elapsed() >= PER {
             if self.dropped > 0 {
-                tracing::warn!(monitor = %self.what, "{} lines more were printed", self.dropped);
+                tracing::warn!(monitor = %self.what, "suppressed {} lines of output", self.dropped);
             }
             (self.since, self.lines, self.dropped) = (Instant::now(), 0, 0);
         }
@@ -113,9 +114,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_line_that_is_still_in_the_pipe_is_read_also_if_the_pipe_stays_open() {
-        let (mut open, from) = tokio::io::duplex(64);
+        let (mut open, pipe) = tokio::io::duplex(64);
         tokio::io::AsyncWriteExt::write_all(&mut open, b"why it ended\n").await.unwrap();
-        assert_eq!(Printed::read("a test", Some(from)).last_lines().await, "why it ended");
+        assert_eq!(Printed::read("a test", Some(pipe)).last_lines().await, "why it ended");
     }
 
     #[test]

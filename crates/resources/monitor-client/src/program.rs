@@ -1,4 +1,4 @@
-//! A program that is a monitor, and starting it.
+//! Monitor executables, and starting them.
 
 use crate::printed::Printed;
 use resource_api::message::VERSIONS;
@@ -12,22 +12,22 @@ use std::process::Stdio;
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
-/// A program that is a monitor: it finds the socket as its standard input.
+/// A monitor executable. It receives its socket as standard input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Program {
-    /// What it looks after, for people: "the built-in types".
+    /// A description of what it monitors, for messages: "the built-in types".
     pub what: String,
-    /// Its path.
+    /// The path of the executable.
     pub path: PathBuf,
-    /// Its name as lists of processes show it.
+    /// The name in process listings (`argv[0]`).
     pub shown_as: OsString,
-    /// Its arguments.
+    /// The command-line arguments.
     pub args: Vec<OsString>,
 }
 
 impl Program {
-    /// This very program as the monitor of the built-in types, OCF agents and units. Also right after
-    /// its file was replaced: it is the running program that is started once more.
+    /// The running executable as the monitor of the built-in types, OCF agents and systemd units. `/proc/self/exe`
+    /// refers to the running version even after its file has been replaced.
     #[must_use]
     pub fn built_in() -> Self {
         Self {
@@ -38,8 +38,8 @@ impl Program {
         }
     }
 
-    /// The plug-in host, which is told a library as its argument: the small dynamic program beside the
-    /// running one.
+    /// The plug-in host: a small, dynamically linked executable in the same directory as the running one. It takes a
+    /// library as its argument.
     #[must_use]
     pub fn plugin_host() -> Self {
         let running = std::env::current_exe().unwrap_or_default();
@@ -51,7 +51,7 @@ impl Program {
         }
     }
 
-    /// The same with this library of a plug-in.
+    /// Adds the plug-in library as an argument.
     #[must_use]
     pub fn with_library(mut self, library: &Path) -> Self {
         self.what = format!("the plug-in {}", library.display());
@@ -62,7 +62,7 @@ impl Program {
 
 const PLUGIN_HOST: &str = "steadfast-plugin-host";
 
-/// `cargo install steadfast` leaves the plug-in host out.
+/// Returns a hint if the plug-in host is missing, because `cargo install steadfast` does not install it.
 fn installation_advice(path: &Path) -> &'static str {
     match path.ends_with(PLUGIN_HOST) && !path.exists() {
         true => {
@@ -72,11 +72,11 @@ fn installation_advice(path: &Path) -> &'static str {
     }
 }
 
-/// The reasons for which a monitor was not started.
+/// An error from starting a monitor.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The operating system refused.
-    #[error("the resource monitor {} cannot be run: {source}{}", path.display(), installation_advice(path))]
+    /// The process could not be spawned.
+    #[error("could not start the resource monitor {}: {source}{}", path.display(), installation_advice(path))]
     Run {
         /// The program.
         path: PathBuf,
@@ -84,33 +84,33 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
-    /// It did not say hello in time, and was killed.
-    #[error("the resource monitor did not say hello within {0} s, and was killed")]
+    /// The handshake timed out, and the monitor was killed.
+    #[error("the resource monitor did not send a handshake within {0} s and was killed")]
     Silent(u64),
-    /// It ended instead of saying hello.
+    /// The monitor exited before the handshake.
     #[error("the resource monitor {how}{}", if said.is_empty() { String::new() } else { format!(": {said}") })]
     Ended {
-        /// How it ended.
+        /// The reason for the exit.
         how: String,
-        /// The end of what it printed.
+        /// The last lines of the monitor's output.
         said: String,
     },
-    /// It speaks no version of the protocol that this software speaks.
+    /// There is no common protocol version.
     #[error(
-        "the resource monitor ({software}) speaks versions {oldest} to {newest} of the monitors' protocol, \
-         and {} to {} are needed; install the version of Steadfast that the daemon has", VERSIONS.0, VERSIONS.1
+        "the resource monitor ({software}) supports monitor protocol versions {oldest} to {newest}, \
+         but {} to {} are required; install the same version of Steadfast as the daemon", VERSIONS.0, VERSIONS.1
     )]
     Versions {
-        /// Its software.
+        /// The monitor's software version.
         software: String,
-        /// The oldest version that it speaks.
+        /// The oldest protocol version that it supports.
         oldest: u32,
-        /// The newest.
+        /// The newest protocol version that it supports.
         newest: u32,
     },
 }
 
-/// A monitor's process, our end of its socket, and what it prints.
+/// A monitor's process, the client's end of its socket, and its output.
 pub(crate) struct Spawned {
     pub(crate) child: Child,
     pub(crate) pid: u32,
@@ -118,26 +118,26 @@ pub(crate) struct Spawned {
     pub(crate) printed: Printed,
 }
 
-/// Starts a program with a socket as its standard input, in that cgroup if there is one.
+/// Starts a program with a socket as its standard input, in `cgroup` if one is given.
 pub(crate) fn spawn(program: &Program, cgroup: Option<&Path>) -> Result<Spawned, StartError> {
     let failed = |source| StartError::Run { path: program.path.clone(), source };
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().map_err(failed)?;
     ours.set_nonblocking(true).map_err(failed)?;
     let mut command = std::process::Command::new(&program.path);
     command.arg0(&program.shown_as).args(&program.args).process_group(0).current_dir("/");
-    // What a service manager tells the daemon is not told to its monitors.
+    // The service manager's variables are meant for the daemon, not for its monitors.
     for variable in ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID"] {
         command.env_remove(variable);
     }
     command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = Command::from(command).kill_on_drop(true).spawn().map_err(failed)?;
-    let pid = child.id().ok_or_else(|| failed(io::Error::other("it has no number")))?;
-    if let Some(folder) = cgroup
-        // Nothing has been started by it yet: it waits for our hello first. Outside its cgroup it works
-        // as well, only less tidily.
-        && let Err(error) = fs::write(folder.join("cgroup.procs"), pid.to_string())
+    let pid = child.id().ok_or_else(|| failed(io::Error::other("the process has no PID")))?;
+    if let Some(dir) = cgroup
+        // The monitor has no children yet, because it waits for the handshake first. It also works outside its cgroup,
+        // only with less isolation.
+        && let Err(error) = fs::write(dir.join("cgroup.procs"), pid.to_string())
     {
-        tracing::warn!(%error, cgroup = %folder.display(), "a resource monitor stays outside its cgroup");
+        tracing::warn!(%error, cgroup = %dir.display(), "could not move a resource monitor into its cgroup");
     }
     let printed = Printed::read(&program.what, child.stderr.take());
     let socket = UnixStream::from_std(ours).map_err(failed)?;
