@@ -1,13 +1,13 @@
-//! Bundles: taken in, checked against the present baseline, rolled out.
+//! Receives bundles, checks them against the current baseline, and starts their rollout.
 //!
 //! ```text
-//!   bytes --> signed by whom? --> fits here? --> into the store of this node --> the next baseline, to be signed
-//!                                                          |
-//!                                 other nodes fetch it from there, by hash, in their turn (crate::rollouts)
+//!   upload --> verify signatures --> check applicability --> local file store --> draft of the next baseline
+//!                                                                   |
+//!                                                   other nodes fetch the contents by hash (crate::rollouts)
 //! ```
 //!
-//! A bundle is refused before anything is taken in, as far as the manifest tells; and before anything is changed on any
-//! node in every case.
+//! Problems that the manifest reveals reject a bundle before any content is stored. Every rejection happens before any
+//! node is modified.
 
 use crate::components::{changed_components, check_signed_with, signed_baseline, signed_text, valid_signers};
 use crate::rollouts::{self, Provision, check_package_managers, provide, store};
@@ -33,26 +33,26 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, channel};
 
-/// So much of the disk is left to others.
+/// The disk space that must remain free after a bundle is stored, in bytes.
 const LEFT_FREE: u64 = 4 * disk_space::NEARLY_FULL;
 
-/// So long another node may take to fetch what a bundle brings.
+/// The time that another node has to fetch the contents of a bundle.
 const PROVIDE_MAX: Duration = Duration::from_secs(600);
 
 fn refused(text: impl Into<String>) -> RequestError {
     RequestError::conflict(text)
 }
 
-/// The present baseline.
+/// Returns the current baseline, or a conflict if none exists.
 fn present(node: &Node) -> Result<Baseline, RequestError> {
     let state = node.state();
     let last = state.baselines.last().and_then(|signed| signed.baseline().ok());
     last.ok_or_else(|| {
-        refused("a bundle changes what was validated, and nothing was yet").next("steadfast baseline capture")
+        refused("cannot install a bundle before a baseline has been captured").next("steadfast baseline capture")
     })
 }
 
-/// A body that arrives, read by a thread that may wait.
+/// A blocking reader for a request body that arrives through a channel.
 struct Arriving {
     pieces: Receiver<io::Result<Bytes>>,
     piece: Bytes,
@@ -72,30 +72,30 @@ impl Read for Arriving {
     }
 }
 
-/// Takes in a bundle as it arrives, and says what it would change.
+/// Stores an uploaded bundle, and returns a draft of the baseline that would result from it.
 ///
 /// # Errors
-/// It is refused, and why.
+/// The bundle is invalid, is not signed by a valid signer, or cannot be installed on this cluster.
 pub async fn offer(
     node: &Node,
     actor: &Actor,
     mut body: impl Stream<Item = io::Result<Bytes>> + Unpin,
 ) -> Result<BundleOffered, RequestError> {
-    let (pieces, arriving) = channel(4);
+    let (sender, receiver) = channel(4);
     let here = node.clone();
     let taken =
-        scheduling::run_ordinary(move || take(&here, Arriving { pieces: arriving, piece: Bytes::new() }));
-    let mut is_wanted = true;
-    // Clients read the answer only after everything was sent: a refused bundle is read to its end and thrown away.
+        scheduling::run_ordinary(move || take(&here, Arriving { pieces: receiver, piece: Bytes::new() }));
+    let mut is_receiving = true;
+    // Clients read the response only after sending the whole body, so a rejected bundle is drained and discarded.
     while let Some(piece) = body.next().await {
-        let is_broken = piece.is_err();
-        is_wanted = is_wanted && pieces.send(piece).await.is_ok();
-        if is_broken {
+        let is_error = piece.is_err();
+        is_receiving = is_receiving && sender.send(piece).await.is_ok();
+        if is_error {
             break;
         }
     }
-    drop(pieces);
-    let taken = taken.await.map_err(|error| refused(format!("a defect: {error}")))??;
+    drop(sender);
+    let taken = taken.await.map_err(|error| refused(format!("internal error: {error}")))??;
     let schemes: BTreeSet<PackageScheme> = schemes(&taken.bundle).collect();
     if !schemes.is_empty() {
         provided(node, &Provision { schemes, ..Provision::default() }).await?;
@@ -112,7 +112,7 @@ pub async fn offer(
     let may_sign = valid_signers(&node.state(), clock::wall());
     let needed = baselines::change::needed(Some(&before), &next, may_sign.len(), next.made);
     let Taken { signed, bundle, signers, .. } = taken;
-    let signature = |it: BaselineSignature| SignatureShown { signer: it.signer, signature: it.signature };
+    let signature = |entry: BaselineSignature| SignatureShown { signer: entry.signer, signature: entry.signature };
     Ok(BundleOffered {
         name: bundle.name,
         version: bundle.version,
@@ -121,7 +121,7 @@ pub async fn offer(
         packages: bundle
             .packages
             .iter()
-            .map(|it| format!("{} {}", it.package.name, it.package.version))
+            .map(|bundled| format!("{} {}", bundled.package.name, bundled.package.version))
             .collect(),
         signers: signers.into_iter().collect(),
         signed: SignedText {
@@ -140,7 +140,7 @@ pub async fn offer(
     })
 }
 
-/// A bundle whose bytes are in the store of this node.
+/// A bundle whose contents are in the local file store.
 struct Taken {
     signed: SignedBundle,
     bundle: Bundle,
@@ -149,7 +149,7 @@ struct Taken {
 }
 
 fn refused_bundle(error: &BundleError) -> RequestError {
-    let problem = refused(format!("the bundle is refused: {error}"));
+    let problem = refused(format!("the bundle was rejected: {error}"));
     match error {
         BundleError::Refused(RefusedBundle::NotSigned(_)) => problem.next("steadfast baseline signer list"),
         _ => problem.next("steadfast bundle verify FILE"),
@@ -158,17 +158,17 @@ fn refused_bundle(error: &BundleError) -> RequestError {
 
 fn take(node: &Node, from: impl Read) -> Result<Taken, RequestError> {
     let opened = read::open(from).map_err(|error| refused_bundle(&error))?;
-    // All signers are known here, so that an expired one is named as such.
+    // Expired signers are passed too, so that the error can report the expiry.
     let known = opened.manifest(&node.state().signers, clock::wall());
     let (bundle, signers) = known.map_err(|error| refused_bundle(&error))?;
     fits(node, &bundle)?;
     let size: u64 = bundle.blobs().iter().map(|(_, size)| size).sum();
     let free = disk_space::free_bytes(node.dir.path()).unwrap_or(u64::MAX);
-    // Packages are kept beside what is in them.
+    // Twice the size, because both the packages and their extracted files are stored.
     if free < size.saturating_mul(2).saturating_add(LEFT_FREE) {
-        let folder = node.dir.path().display();
+        let dir = node.dir.path().display();
         return Err(refused(format!(
-            "the bundle has {} MiB, and {folder} has {} MiB free",
+            "not enough disk space for the bundle ({} MiB): {dir} has {} MiB free",
             size >> 20,
             free >> 20
         )));
@@ -184,32 +184,32 @@ fn fits(node: &Node, bundle: &Bundle) -> Result<(), RequestError> {
     let before = present(node)?;
     baselines::bundle::fits(&before, bundle).map_err(|error| refused_by_rule(bundle, &error))?;
     check_package_managers(schemes(bundle)).map_err(|why| cannot_have(node.name(), &why))?;
-    let is_lost = |path: &AbsolutePath| led_elsewhere(path.as_path()).map(|to| (path.clone(), to));
-    match bundle.files.keys().find_map(is_lost) {
+    let is_below_symlink = |path: &AbsolutePath| led_elsewhere(path.as_path()).map(|to| (path.clone(), to));
+    match bundle.files.keys().find_map(is_below_symlink) {
         None => Ok(()),
         Some((path, to)) => Err(refused(format!(
-            "the bundle is refused: on {} {path} stands below a link; say {} instead",
+            "the bundle was rejected: on {}, {path} is below a symbolic link; use the path {} instead",
             node.name(),
             to.display()
         ))),
     }
 }
 
-/// The kinds of its packages.
+/// Returns the package format of each package in the bundle.
 fn schemes(bundle: &Bundle) -> impl Iterator<Item = PackageScheme> {
-    bundle.packages.iter().map(|it| it.package.scheme)
+    bundle.packages.iter().map(|bundled| bundled.package.scheme)
 }
 
-/// Where a path is in truth, if a link of this system stands above it.
+/// Returns the resolved path if one of its ancestors is a symbolic link on this system.
 fn led_elsewhere(path: &Path) -> Option<PathBuf> {
-    let above = path.ancestors().skip(1).find(|folder| folder.exists())?;
+    let above = path.ancestors().skip(1).find(|dir| dir.exists())?;
     let real = above.canonicalize().ok()?;
     (real != above).then(|| real.join(path.strip_prefix(above).unwrap_or(path)))
 }
 
 fn refused_by_rule(bundle: &Bundle, error: &baselines::bundle::Refused) -> RequestError {
     use baselines::bundle::Refused;
-    let problem = refused(format!("{} {} is refused: {error}", bundle.name, bundle.version));
+    let problem = refused(format!("{} {} was rejected: {error}", bundle.name, bundle.version));
     match error {
         Refused::Replayed { .. } | Refused::TooEarly { .. } => problem.next("steadfast baseline history"),
         Refused::OutOfOrder { then, .. } => problem.next(format!(
@@ -217,18 +217,18 @@ fn refused_by_rule(bundle: &Bundle, error: &baselines::bundle::Refused) -> Reque
             bundle.name
         )),
         Refused::Older { .. } => {
-            problem.next("`lowers` in bundle.toml, if that is what is wanted, and sign it anew")
+            problem.next("if the downgrade is intended, set `lowers` in bundle.toml and sign the bundle again")
         }
         _ => problem.next("steadfast baseline show"),
     }
 }
 
-/// The files and packages of a bundle, with the packages to which its files belong on this node.
+/// Reads the files and packages of a bundle, and looks up the package that owns each file on this node.
 fn contents(node: &Node, bundle: &Bundle) -> Result<Contents, RequestError> {
     let store = store(node).map_err(|error| refused(error.to_string()))?;
     let system = System::read(Path::new("/"));
     let read = bundle::contents::contents(bundle, &store, &system);
-    let mut contents = read.map_err(|error| refused(format!("the bundle is refused: {error}")))?;
+    let mut contents = read.map_err(|error| refused(format!("the bundle was rejected: {error}")))?;
     let paths = contents.files.keys().map(AbsolutePath::to_path_buf).collect();
     let owners =
         Packages::read(Path::new("/")).0.file_owners(&paths).map_err(|error| refused(error.to_string()))?;
@@ -243,18 +243,18 @@ fn target(before: &Baseline, taken: &Taken, maker: Maker) -> Result<Baseline, Re
     next.map_err(|error| refused_by_rule(&taken.bundle, &error))
 }
 
-/// Rolls out a bundle that was taken in, one node after the other.
+/// Starts the rollout of a bundle that has been uploaded. Nodes are updated one at a time.
 ///
 /// # Errors
-/// It is refused, and why.
+/// The bundle or the baseline is rejected, a node cannot fetch the contents, or the rollout cannot start.
 pub async fn install(
     node: &Node,
     actor: Actor,
     request: &BundleInstall,
 ) -> Result<RolloutStarted, RequestError> {
-    let signature = |it: &SignatureShown| BaselineSignature {
-        signer: it.signer.clone(),
-        signature: it.signature.clone(),
+    let signature = |entry: &SignatureShown| BaselineSignature {
+        signer: entry.signer.clone(),
+        signature: entry.signature.clone(),
     };
     let signatures = request.bundle.signatures.iter().map(signature).collect();
     let signed = SignedBundle { text: request.bundle.text.clone(), signatures };
@@ -262,14 +262,14 @@ pub async fn install(
     let (bundle, signers) = known.map_err(|error| refused_bundle(&error.into()))?;
     bundle::check::check(&bundle).map_err(|error| refused_bundle(&error.into()))?;
     let draft = signed_baseline(&request.target.signed);
-    let wanted = draft.baseline().map_err(|error| refused(format!("this is no baseline: {error}")))?;
+    let wanted = draft.baseline().map_err(|error| refused(format!("invalid baseline: {error}")))?;
     let here = node.clone();
     let checked = scheduling::run_ordinary(move || check_result(&here, signed, bundle, signers, &wanted));
-    let taken = checked.await.map_err(|error| refused(format!("a defect: {error}")))??;
+    let taken = checked.await.map_err(|error| refused(format!("internal error: {error}")))??;
     let cluster_signs = request.target.cluster_signs;
     let before = present(node)?;
     let (signed, baseline) = check_signed_with(node, &actor, draft, cluster_signs, &taken.signers).await?;
-    let packages: Vec<BundledPackage> = taken.bundle.packages.into_iter().map(|it| it.package).collect();
+    let packages: Vec<BundledPackage> = taken.bundle.packages.into_iter().map(|bundled| bundled.package).collect();
     let contents = new_contents(&before, &baseline);
     provided(node, &Provision { contents, packages: packages.clone(), ..Provision::default() }).await?;
     let purpose = RolloutPurpose::Bundle { name: taken.bundle.name, version: taken.bundle.version, packages };
@@ -277,7 +277,8 @@ pub async fn install(
     rollouts::begin(node, actor, purpose, Some(Arc::new(signed)), &rollout).await
 }
 
-/// Checks that a baseline is the one that results from the bundle: only then do the signers of the bundle count for it.
+/// Checks that `wanted` is exactly the baseline that results from the bundle. Only then do the bundle's signers count
+/// as signers of that baseline.
 fn check_result(
     node: &Node,
     signed: SignedBundle,
@@ -291,8 +292,8 @@ fn check_result(
     let maker = Maker { cluster: wanted.cluster, made: wanted.made, by, reason, expires: wanted.expires };
     let next = target(&present(node)?, &taken, maker)?;
     if next != *wanted {
-        let text = "what was validated has changed since the bundle was looked at";
-        return Err(refused(text).next("the same command again"));
+        let text = "the baseline has changed since the bundle was checked";
+        return Err(refused(text).next("run the same command again"));
     }
     let store = store(node).map_err(|error| refused(error.to_string()))?;
     let system = System::read(Path::new("/"));
@@ -301,29 +302,29 @@ fn check_result(
     Ok(taken)
 }
 
-/// The contents that no file of the baseline before had.
+/// Returns the content hashes that occur in `next` but not in `before`.
 fn new_contents(before: &Baseline, next: &Baseline) -> Vec<ContentHash> {
-    let of = |baseline: &Baseline| -> BTreeSet<ContentHash> {
-        let contents = baseline.components.values().filter_map(|it| match it.content {
+    let hashes_of = |baseline: &Baseline| -> BTreeSet<ContentHash> {
+        let contents = baseline.components.values().filter_map(|component| match component.content {
             Content::Blake3(hash) => Some(hash),
             Content::Link(_) => None,
         });
         contents.collect()
     };
-    of(next).difference(&of(before)).copied().collect()
+    hashes_of(next).difference(&hashes_of(before)).copied().collect()
 }
 
 fn cannot_have(node: &NodeName, why: &dyn std::fmt::Display) -> RequestError {
-    refused(format!("{node} cannot have what the bundle brings: {why}"))
+    refused(format!("{node} cannot receive the contents of the bundle: {why}"))
 }
 
-/// All nodes that are there have everything before the first of them is out of use.
+/// Makes every node that is up fetch the contents, so that all have them before the first node is drained.
 async fn provided(node: &Node, wanted: &Provision) -> Result<(), RequestError> {
     provide(node, wanted).await.map_err(|why| cannot_have(node.name(), &why))?;
     let others: Vec<_> = node.others().into_iter().filter(|other| node.is_up(other.id)).collect();
-    let asked = others.iter().map(|other| async move {
+    let requests = others.iter().map(|other| async move {
         let done: Result<(), _> = node.call_json(other.id, peer_requests::PROVIDE, wanted, PROVIDE_MAX).await;
         done.map_err(|error| cannot_have(&other.name, &error))
     });
-    futures::future::join_all(asked).await.into_iter().collect()
+    futures::future::join_all(requests).await.into_iter().collect()
 }

@@ -1,17 +1,17 @@
-//! Watches the files that resources need on this node, and judges them by the validated baseline.
+//! Monitors the files that resources depend on on this node, and compares them with the baseline.
 //!
 //! ```text
-//!   state (file, baseline) --> follow_state: a WatchJob --> observer (a thread: reads, is notified by the kernel, judges)
-//!                                                           |
-//!                     report: events, the database <-- Observation
+//!   cluster state --> follow_state: WatchJob --> observer thread: reads files, receives kernel events, compares
+//!                                                        |
+//!                report: events, cluster database <-- Observation
 //! ```
 //!
-//! The observer has a thread of its own, because reading a file on a dead disk does not return; `report` notices that
-//! nothing was observed for a while. A difference never stops anything that runs: it is reported, written into the
-//! database, and heeded by the planner.
+//! The observer has its own thread because a read from a failed disk can block indefinitely; `report` detects a stalled
+//! observer. A difference never stops a running resource. It is logged, recorded in the cluster database, and taken
+//! into account by the planner.
 //!
-//! The crate `file-dependencies` finds the files of a resource, `inventory` their contents, `packages` their packages;
-//! `baselines` judges them. This module combines these.
+//! This module combines four crates: `file-dependencies` finds the files of a resource, `inventory` hashes them,
+//! `packages` finds their packages, and `baselines` compares them with the baseline.
 
 mod baseline_changes;
 mod facts;
@@ -50,40 +50,40 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// The resources and files that are to be watched.
+/// The resources and files that the observer monitors.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct WatchJob {
-    /// This node.
+    /// The name of this node.
     pub(crate) node: Option<NodeName>,
-    /// The baseline that applies here; none before the first was validated.
+    /// The baseline that applies to this node; `None` until the first baseline is captured.
     pub(crate) baseline: Option<Arc<VerifiedBaseline>>,
-    /// The resources that might run here, as `GROUP/RESOURCE`, each with its subject: the name of the files it needs.
+    /// Maps each resource that can run here (`GROUP/RESOURCE`) to its subject, which names the set of files it needs.
     pub(crate) resources: BTreeMap<String, String>,
-    /// For each subject, where the search for its files begins.
+    /// The roots of the dependency search for each subject.
     pub(crate) subjects: BTreeMap<String, Vec<file_dependencies::Root>>,
     /// The cgroup of each resource.
     pub(crate) cgroups: BTreeMap<String, PathBuf>,
-    /// Counts the requests to read everything anew.
+    /// The number of full rescans requested so far.
     pub(crate) scans: u64,
 }
 
 impl WatchJob {
-    /// Whether both are about the same resources and files.
+    /// Whether both jobs cover the same resources and subjects.
     fn has_same_resources(&self, other: &Self) -> bool {
         (&self.resources, &self.subjects) == (&other.resources, &other.subjects)
     }
 }
 
-/// The files as the observer saw them last.
+/// The result of the observer's latest scan.
 #[derive(Debug, Clone)]
 pub(crate) struct Observation {
-    /// The job of the observer at that time.
+    /// The job that the scan was made for.
     pub(crate) job: Arc<WatchJob>,
     /// The files and their packages.
     pub(crate) inventory: Inventory,
     /// The files that resources need, by subject.
     pub(crate) closures: BTreeMap<String, Arc<Closure>>,
-    /// How they differ from the baseline.
+    /// The differences from the baseline; `None` without a baseline.
     pub(crate) judgement: Option<Judgement>,
     /// The processes that changed files, by path.
     pub(crate) changers: BTreeMap<String, String>,
@@ -91,28 +91,28 @@ pub(crate) struct Observation {
     pub(crate) stale: BTreeMap<String, BTreeSet<Stale>>,
     /// Files that processes have loaded and that are in no closure, by subject.
     pub(crate) used: BTreeMap<String, BTreeSet<AbsolutePath>>,
-    /// Package databases that cannot be read, in sentences.
+    /// Error messages for package databases that cannot be read.
     pub(crate) troubles: Vec<String>,
-    /// Why the kernel does not report changes, if it does not.
+    /// The reason why kernel change notification is unavailable, if it is.
     pub(crate) unwatched: Option<String>,
 }
 
-/// The components of this node: what is watched, and what was observed.
+/// The state shared with the observer thread: its job and its latest observation.
 pub(crate) struct ComponentState {
     job: Mutex<Arc<WatchJob>>,
     wake: Arc<OwnedFd>,
     observation: watch::Sender<Option<Arc<Observation>>>,
-    /// The revision of the database from which the job was made.
+    /// The revision of the cluster database that the job was derived from.
     followed: watch::Sender<Revision>,
-    /// When the observer looked last.
+    /// The time of the observer's latest scan.
     looked: Arc<Mutex<Instant>>,
 }
 
 impl ComponentState {
-    /// Nothing is watched yet.
+    /// Creates the state with an empty job.
     ///
     /// # Errors
-    /// This process may not open more files.
+    /// The eventfd cannot be created because the process has run out of file descriptors.
     pub(crate) fn new() -> std::io::Result<Self> {
         let wake = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         Ok(Self {
@@ -128,14 +128,14 @@ impl ComponentState {
         self.job.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Changes what is watched, and wakes the observer if that is something else than before.
+    /// Modifies the job, and wakes the observer if the job has changed.
     fn set_job(&self, change: impl FnOnce(&mut WatchJob)) -> Arc<WatchJob> {
         let mut job = self.job.lock().unwrap_or_else(PoisonError::into_inner);
         let mut next = (**job).clone();
         change(&mut next);
         if **job != next {
             *job = Arc::new(next);
-            // A full counter wakes as well.
+            // The write fails only if the counter is full, and then the observer wakes anyway.
             let _ = rustix::io::write(&*self.wake, &1_u64.to_ne_bytes());
         }
         job.clone()
@@ -146,17 +146,17 @@ impl ComponentState {
         self.observation.borrow().clone()
     }
 
-    /// Waits until the files are observed that are needed as of that revision of the database, but not longer than
-    /// `limit`: after a file was applied, its resources are asked about.
+    /// Waits up to `limit` for an observation that covers the resources configured at `revision`. Clients query new
+    /// resources immediately after applying a cluster configuration.
     pub(crate) async fn wait_for_revision(&self, revision: Revision, limit: Duration) {
         let (mut followed, mut observation) = (self.followed.subscribe(), self.observation.subscribe());
-        let is_of_job = |seen: &Option<Arc<Observation>>| {
+        let matches_job = |seen: &Option<Arc<Observation>>| {
             let job = self.job();
             job.subjects.is_empty() || seen.as_ref().is_some_and(|seen| seen.job.has_same_resources(&job))
         };
         let done = async {
             let _ = followed.wait_for(|followed| *followed >= revision).await;
-            let _ = observation.wait_for(is_of_job).await;
+            let _ = observation.wait_for(matches_job).await;
         };
         let _ = timeout(limit, done).await;
     }
@@ -164,7 +164,7 @@ impl ComponentState {
     /// The exceptions of the baseline that have expired.
     pub(crate) fn expired_exceptions(&self) -> Vec<String> {
         let job = self.job();
-        let expired = |it: &Arc<VerifiedBaseline>| report::expired_exceptions(&it.baseline, clock::wall());
+        let expired = |verified: &Arc<VerifiedBaseline>| report::expired_exceptions(&verified.baseline, clock::wall());
         job.baseline.as_ref().map(expired).unwrap_or_default()
     }
 
@@ -173,22 +173,23 @@ impl ComponentState {
         self.job().baseline.as_ref().map(|verified| verified.baseline.generation.0)
     }
 
-    /// Has everything read anew, and waits until it is.
+    /// Requests a full rescan and waits for its result. Returns `None` if no files are monitored.
     pub(crate) async fn rescan(&self) -> Option<Arc<Observation>> {
         let mut observation = self.observation.subscribe();
         let job = self.set_job(|job| job.scans += 1);
-        // Where nothing is watched, nothing is read either, and there is nothing to wait for.
+        // Without subjects nothing is scanned, so there is nothing to wait for.
         if job.subjects.is_empty() {
             return None;
         }
         let is_new =
-            |seen: &Option<Arc<Observation>>| seen.as_ref().is_some_and(|it| it.job.scans >= job.scans);
+            |seen: &Option<Arc<Observation>>| seen.as_ref().is_some_and(|latest| latest.job.scans >= job.scans);
         observation.wait_for(is_new).await.ok()?.clone()
     }
 }
 
 impl Observation {
-    /// The repairs after which this node has the files of a baseline.
+    /// Returns the repairs that make this node match `baseline`. `everything` also includes newer files, and files that
+    /// differ only in owner or permissions.
     pub(crate) fn mends(
         &self,
         baseline: &Baseline,
@@ -202,10 +203,10 @@ impl Observation {
         baselines::judge::mends(&question, everything)
     }
 
-    /// The same, as it is sent to other nodes.
+    /// Converts the observation to the format that is sent to other nodes.
     pub(crate) fn node_inventory(&self) -> NodeInventory {
-        let files = |all: &BTreeSet<Stale>| all.iter().map(|it| it.path.display().to_string()).collect();
-        let mut told = NodeInventory {
+        let files = |all: &BTreeSet<Stale>| all.iter().map(|stale| stale.path.display().to_string()).collect();
+        let mut inventory = NodeInventory {
             troubles: self.troubles.clone(),
             stale: self.stale.iter().map(|(resource, all)| (resource.clone(), files(all))).collect(),
             ..NodeInventory::default()
@@ -213,24 +214,24 @@ impl Observation {
         for (path, found) in &self.inventory.files {
             match found {
                 PathContent::There(seen) => {
-                    drop(told.components.insert(path.clone(), seen.component.clone()));
+                    drop(inventory.components.insert(path.clone(), seen.component.clone()));
                 }
-                PathContent::Missing => drop(told.absent.insert(path.clone(), "it is not there".to_owned())),
-                PathContent::Unreadable(why) => drop(told.absent.insert(path.clone(), why.clone())),
+                PathContent::Missing => drop(inventory.absent.insert(path.clone(), "file not found".to_owned())),
+                PathContent::Unreadable(why) => drop(inventory.absent.insert(path.clone(), why.clone())),
             }
         }
         for (name, closure) in &self.closures {
-            let of_it = self.job.resources.iter().filter(|(_, subject)| *subject == name);
+            let resources = self.job.resources.iter().filter(|(_, subject)| *subject == name);
             let file = |(path, reason): (&PathBuf, &file_dependencies::Reason)| {
                 Some((path.to_str()?.parse::<AbsolutePath>().ok()?, reason.to_string()))
             };
             let subject = NodeSubject {
-                resources: of_it.map(|(resource, _)| resource.clone()).collect(),
+                resources: resources.map(|(resource, _)| resource.clone()).collect(),
                 files: closure.files.iter().filter_map(file).collect(),
                 problems: closure.problems.clone(),
             };
-            told.subjects.insert(name.clone(), subject);
+            inventory.subjects.insert(name.clone(), subject);
         }
-        told
+        inventory
     }
 }

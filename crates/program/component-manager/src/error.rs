@@ -1,30 +1,30 @@
-//! Why requests fail.
+//! The error types of this crate.
 
 use api::Problem;
 
-/// Why a request about components, baselines, bundles or rollouts was not carried out.
+/// The failure of a request concerning components, baselines, bundles or rollouts.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum RequestError {
-    /// The request itself is wrong.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The present state of the cluster does not allow it.
+    /// The current cluster state does not allow the request.
     #[error("{text}")]
     Conflict {
-        /// Why.
+        /// The error message.
         text: String,
-        /// The command that helps, where one does.
+        /// The suggested next command, if there is one.
         next: Option<String>,
     },
-    /// Something that it names does not exist.
+    /// An object named in the request does not exist.
     #[error("{text}")]
     NotFound {
-        /// The missing thing, in a sentence.
+        /// The error message.
         text: String,
-        /// The command that lists what there is.
+        /// The suggested next command, such as one that lists the existing objects.
         next: String,
     },
-    /// This node belongs to no cluster; why.
+    /// This node is not a member of a cluster. Contains the reason.
     #[error("{0}")]
     NoCluster(String),
     /// The cluster database did not accept a change.
@@ -33,12 +33,12 @@ pub enum RequestError {
 }
 
 impl RequestError {
-    /// A conflict for which no single command helps.
+    /// Creates a conflict without a suggested command.
     pub(crate) fn conflict(text: impl Into<String>) -> Self {
         Self::Conflict { text: text.into(), next: None }
     }
 
-    /// The same conflict, with the command that helps.
+    /// Adds a suggested next command to a conflict. Other errors are returned unchanged.
     pub(crate) fn next(self, command: impl Into<String>) -> Self {
         match self {
             Self::Conflict { text, .. } => Self::Conflict { text, next: Some(command.into()) },
@@ -47,12 +47,12 @@ impl RequestError {
     }
 }
 
-/// Why the cluster database did not accept a change, as the leader or this node says it.
+/// A write to the cluster database that the leader or this node rejected.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct WriteError(pub Problem);
 
-/// Why a member did not answer a request, or refused it.
+/// A request that a member rejected or did not respond to.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct CallError(pub String);

@@ -1,7 +1,6 @@
-//! The guard of package managers on this node: the files that it reads are kept up to date, and what it noted becomes
-//! events.
+//! Supports the package manager guard on this node: keeps its policy files up to date, and turns its notes into events.
 //!
-//! The guard never asks this daemon (the crate `package-guard` says why), so nothing here has to be quick.
+//! The guard never queries the daemon (see the crate `package-guard` for the reason), so nothing here is time-critical.
 
 mod notes;
 
@@ -14,28 +13,28 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-/// Between two looks.
+/// The interval between checks for policy changes and new notes.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// After something could not be written.
+/// The delay after a failed write.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Where apt has its preferences, if this machine has apt and our package is installed.
+/// The apt hook configuration. It exists if this machine has apt and the Steadfast package is installed.
 const HOOKS_OF_APT: &str = "/etc/apt/apt.conf.d/20steadfast";
 
-/// Writes the policy of the guard whenever it changes, and raises events for its notes, for ever.
+/// Writes the guard policy whenever it changes, and raises events for the guard's notes. Never returns.
 pub async fn follow(node: Node) {
-    let folder = Folder::in_data_dir(node.dir.path());
-    let mut notes = Notes::new(folder.clone());
-    let (mut written, mut blind): (Option<Option<GuardPolicy>>, bool) = (None, false);
+    let dir = Folder::in_data_dir(node.dir.path());
+    let mut notes = Notes::new(dir.clone());
+    let (mut written, mut write_failed): (Option<Option<GuardPolicy>>, bool) = (None, false);
     loop {
         let wanted = policy(&node, &node.state());
         if written.as_ref().is_none_or(|written| !is_same(written.as_ref(), wanted.as_ref())) {
-            let (into, what) = (folder.clone(), wanted.clone());
+            let (into, what) = (dir.clone(), wanted.clone());
             let done = scheduling::run_ordinary(move || into.set_policy(what.as_ref())).await;
             let problem = match done {
                 Ok(Ok(())) => None,
-                Ok(Err(error)) => Some(format!("{}: {error}", folder.path().display())),
+                Ok(Err(error)) => Some(format!("{}: {error}", dir.path().display())),
                 Err(error) => Some(error.to_string()),
             };
             match problem {
@@ -43,10 +42,10 @@ pub async fn follow(node: Node) {
                     if let Some(policy) = &wanted {
                         refresh_pins(policy.clone());
                     }
-                    (written, blind) = (Some(wanted), false);
+                    (written, write_failed) = (Some(wanted), false);
                 }
                 Some(problem) => {
-                    if !std::mem::replace(&mut blind, true) {
+                    if !std::mem::replace(&mut write_failed, true) {
                         node.log.raise(events::GuardBlind { problem });
                     }
                     tokio::time::sleep(AGAIN).await;
@@ -59,7 +58,7 @@ pub async fn follow(node: Node) {
     }
 }
 
-/// The policy that applies to this node; none, if it is no member, or nothing was validated.
+/// Returns the policy for this node; `None` if the node is not a member or has no valid baseline.
 fn policy(node: &Node, state: &ClusterState) -> Option<GuardPolicy> {
     let cluster = state.cluster.as_ref()?.name.clone();
     let baseline = state.baseline_of(node.id()?)?;
@@ -77,7 +76,7 @@ fn policy(node: &Node, state: &ClusterState) -> Option<GuardPolicy> {
     })
 }
 
-/// Whether two say the same, whenever they were written.
+/// Whether two policies are equal apart from their timestamps.
 fn is_same(one: Option<&GuardPolicy>, other: Option<&GuardPolicy>) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => {
@@ -88,7 +87,7 @@ fn is_same(one: Option<&GuardPolicy>, other: Option<&GuardPolicy>) -> bool {
     }
 }
 
-/// Has apt's preferences written anew; asking apt what it knows takes a while.
+/// Rewrites apt's preferences in the background, because querying apt is slow.
 fn refresh_pins(policy: GuardPolicy) {
     if !Path::new(HOOKS_OF_APT).exists() {
         return;
@@ -96,7 +95,7 @@ fn refresh_pins(policy: GuardPolicy) {
     scheduling::run_ordinary(move || {
         let Ok(baseline) = policy.baseline.baseline() else { return };
         if let Err(error) = package_guard::pins::refresh(&baseline) {
-            tracing::warn!(%error, "apt's preferences were not written");
+            tracing::warn!(%error, "could not write the apt preferences");
         }
     });
 }

@@ -1,13 +1,13 @@
-//! The components of a node: the files that its resources need.
+//! Manages the components of a node: the files that its resources depend on.
 //!
-//! * [`components`] watches them, compares them with the validated baseline, and reports differences. Baselines are
-//!   drafted, checked and installed there.
-//! * [`rollouts`] brings nodes to a baseline, one after the other.
-//! * [`bundles`] takes in signed files and packages, and rolls them out.
-//! * [`guard`] writes the files that the guard of package managers reads, and reports what it refused.
+//! * [`components`] monitors them, compares them with the baseline, and reports differences. It also drafts, verifies
+//!   and installs baselines.
+//! * [`rollouts`] brings nodes to a baseline, one at a time.
+//! * [`bundles`] receives signed files and packages, and rolls them out.
+//! * [`guard`] writes the policy of the package manager guard, and reports the installations that it blocked.
 //!
-//! The daemon runs the tasks of this crate. What they need of the cluster and of the node it provides as a [`Host`].
-//! The crate `baselines` judges components, without I/O.
+//! The daemon runs the tasks of this crate, and gives them access to the cluster and the node through [`Host`].
+//! The comparison logic is in the crate `baselines`, which does no I/O.
 
 pub mod bundles;
 pub mod components;

@@ -1,4 +1,4 @@
-//! The node on which components are managed, and what the daemon provides for that.
+//! The node whose components are managed, and the traits through which the daemon supports that.
 
 use crate::components::ComponentState;
 use crate::error::{CallError, WriteError};
@@ -14,29 +14,29 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The cluster, as this node takes part in it.
+/// This node's access to the cluster.
 pub trait Cluster {
     /// This node's name.
     fn name(&self) -> &NodeName;
-    /// This node's number, once it has one.
+    /// This node's ID, once it has been assigned.
     fn id(&self) -> Option<NodeId>;
-    /// The cluster database as this node has it; empty before there is one.
+    /// The local copy of the cluster database; empty if the node has none yet.
     fn state(&self) -> Arc<ClusterState>;
     /// The other members.
     fn others(&self) -> Vec<MemberHint>;
-    /// Whether a member is heard from; this node always is.
+    /// Whether a member's heartbeats are arriving. Always true for this node.
     fn is_up(&self, id: NodeId) -> bool;
-    /// The leader, if a majority stands behind one.
+    /// The leader, if a majority supports one.
     fn leader(&self) -> Option<NodeId>;
-    /// Whether this node takes part, and a majority is there.
+    /// Whether this node is an active member and the cluster has quorum.
     fn can_write(&self) -> bool;
-    /// Why this node has no cluster database.
+    /// The reason why this node has no cluster database.
     fn why_no_cluster(&self) -> String;
-    /// Changes the cluster database; returns its revision with the change.
+    /// Writes to the cluster database. Returns the revision that contains the change.
     fn write(&self, actor: Actor, command: Command) -> BoxFuture<'_, Result<Revision, WriteError>>;
-    /// Waits, for some seconds at most, until this node has the cluster database as of that revision.
+    /// Waits up to a few seconds until the local copy of the cluster database has reached `revision`.
     fn catch_up(&self, revision: Revision) -> BoxFuture<'_, ()>;
-    /// Sends a request to a member; returns the body of its answer.
+    /// Sends a request to a member, and returns the response body.
     fn call<'c>(
         &'c self,
         to: NodeId,
@@ -50,34 +50,34 @@ pub trait Cluster {
 pub trait Workload {
     /// Whether no resource of the cluster is open here.
     fn is_idle(&self) -> bool;
-    /// The folder in which each resource has its cgroup, where there are cgroups.
+    /// The directory that contains the cgroup of each resource, if cgroups are available.
     fn resources_cgroup(&self) -> Option<PathBuf>;
     /// The program that loads plug-ins.
     fn plugin_host(&self) -> PathBuf;
-    /// Replaces the resource monitors among these processes, and returns which were. Resources go on running.
+    /// Replaces those of `processes` that are resource monitors, and returns their PIDs. Resources keep running.
     fn replace_monitors(&self, processes: BTreeSet<u32>) -> BoxFuture<'_, BTreeSet<u32>>;
-    /// Why one of these types cannot be used here yet; nothing, if all can.
+    /// The reason why one of these types is not usable here yet; `None` if all are usable.
     fn unusable_type(&self, kinds: BTreeSet<TypeName>) -> BoxFuture<'_, Option<String>>;
 }
 
-/// The leader's knowledge of where groups run, and where they could.
+/// The leader's view of where groups run and where they could run.
 pub trait Placement {
-    /// Whether the daemon of a member stops, and its groups move away.
+    /// Whether a member's daemon is shutting down and its groups are moving away.
     fn is_leaving(&self, node: NodeId) -> bool;
-    /// The groups whose resources all serve on a node.
+    /// The groups whose resources are all in service on a node.
     fn serving_groups(&self, state: &ClusterState, node: NodeId) -> BTreeSet<GroupName>;
-    /// The first of these groups that would come to a node if that were asked for.
+    /// The first of these groups that would move to a node if the move were requested.
     fn first_movable(&self, state: &ClusterState, groups: &[&GroupName], to: &NodeName) -> Option<GroupName>;
     /// For each of these nodes, the groups on it that no other ready node could take over.
     fn irreplaceable(&self, state: &ClusterState, nodes: &[NodeId]) -> BTreeMap<NodeId, Vec<String>>;
 }
 
-/// All that the daemon provides.
+/// All services that the daemon provides to this crate.
 pub trait Host: Cluster + Workload + Placement + Send + Sync + 'static {}
 
 impl<T: Cluster + Workload + Placement + Send + Sync + 'static> Host for T {}
 
-/// The node on which components are managed; clones are the same node.
+/// A handle to the node whose components are managed. Clones share the same state.
 #[derive(Clone)]
 pub struct Node {
     pub(crate) dir: Arc<DataDir>,
@@ -102,10 +102,10 @@ impl Deref for Node {
 }
 
 impl Node {
-    /// The node of this host, with its files. Nothing is watched yet.
+    /// Creates the handle. No files are monitored yet.
     ///
     /// # Errors
-    /// This process may not open more files.
+    /// The process has run out of file descriptors.
     pub fn new(host: Arc<dyn Host>, dir: Arc<DataDir>, log: EventLog) -> std::io::Result<Self> {
         let components = Arc::new(ComponentState::new()?);
         Ok(Self { dir, log, components, rollouts: Arc::default(), host })
@@ -123,19 +123,19 @@ impl Node {
         self.components.expired_exceptions()
     }
 
-    /// The present activity of this node in a rollout, in words.
+    /// A description of this node's current rollout activity.
     #[must_use]
     pub fn rollout_activity(&self) -> Option<String> {
         self.rollouts.activity()
     }
 
-    /// Whether this node leads, with a majority behind it.
+    /// Whether this node is the leader and is supported by a majority.
     pub(crate) fn leads(&self) -> bool {
         let leader = self.leader();
         leader.is_some() && leader == self.id()
     }
 
-    /// Sends a request to a member as JSON, and reads its answer as JSON.
+    /// Sends a JSON request to a member, and decodes the JSON response.
     pub(crate) async fn call_json<T: serde::de::DeserializeOwned>(
         &self,
         to: NodeId,
@@ -143,9 +143,9 @@ impl Node {
         body: &impl serde::Serialize,
         limit: Duration,
     ) -> Result<T, CallError> {
-        let unreadable = |error: serde_json::Error| CallError(format!("not understood: {error}"));
+        let unreadable = |error: serde_json::Error| CallError(format!("invalid JSON: {error}"));
         let body = serde_json::to_vec(body).map_err(unreadable)?;
-        let answer = self.call(to, path, body.into(), limit).await?;
-        serde_json::from_slice(&answer).map_err(unreadable)
+        let response = self.call(to, path, body.into(), limit).await?;
+        serde_json::from_slice(&response).map_err(unreadable)
     }
 }

@@ -1,15 +1,15 @@
-//! Paths of the requests about components that nodes send each other.
+//! The paths of the component requests that nodes send to each other.
 
-/// The components of the asked node: [`InventoryRequest`](crate::components::InventoryRequest), answered with a
-/// [`model::stored::NodeInventory`].
+/// Returns the components of the node. The request is an [`InventoryRequest`](crate::components::InventoryRequest), and
+/// the response a [`model::stored::NodeInventory`].
 pub const COMPONENTS: &str = "/peer/v1/components";
-/// A piece of a validated file: [`PieceRequest`](crate::rollouts::PieceRequest), answered with its bytes.
+/// Returns the bytes of one chunk of a stored file. The request is a [`ChunkRequest`](crate::rollouts::ChunkRequest).
 pub const CONTENT: &str = "/peer/v1/content";
-/// The file of a package that the asked node has kept: a [`model::stored::PackageVersion`], answered with the hash of its
-/// content, which can then be asked for.
+/// Returns the content hash of a retained package file, which can then be fetched through [`CONTENT`]. The request is a
+/// [`model::stored::PackageVersion`].
 pub const PACKAGE: &str = "/peer/v1/package";
-/// The files and packages that the asked node is to fetch before its turn comes:
+/// Makes the node fetch files and packages before its turn in a rollout. The request is a
 /// [`Provision`](crate::rollouts::Provision).
 pub const PROVIDE: &str = "/peer/v1/provide";
-/// The present activity of the asked node in a rollout, in words; or nothing.
+/// Returns a description of the node's current rollout activity, if there is any.
 pub const ROLLOUT: &str = "/peer/v1/rollout";

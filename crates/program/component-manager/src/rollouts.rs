@@ -1,18 +1,19 @@
-//! Rollouts: nodes are brought to a validated set of components, one after the other.
+//! Rollouts bring nodes to a baseline, one node at a time.
 //!
 //! ```text
-//!   the record (database) <-- lead: which node is next, and which has proven itself          (the leader)
+//!   rollout record <-- lead: selects the next node, and decides whether a node is verified   (the leader)
 //!          |
-//!          +--> turn: fetch, drain, put files in place, restart, try                        (one node at a time)
+//!          +--> turn: fetch, drain, replace files, restart, probe                            (one node at a time)
 //!                 |                |
-//!               fetch            repair  (crate `file-store`; the replaced files go into a journal first)
+//!               fetch            repair  (crate `file-store`; the replaced files are journaled first)
 //!                 |
-//!               retention: every node keeps the validated files in a store, before anything breaks
+//!               retention: every node stores copies of the validated files in advance
 //! ```
 //!
-//! Every stage can be begun again from its beginning, and the record says which one it is. So a leader, a daemon or the
-//! power may fail at any moment. How a rollout goes on is decided in `baselines::rollout`. The database itself
-//! (`store::machine::rollouts`) holds that no two nodes are out of use for it.
+//! Every stage can be restarted from its beginning, and the record in the cluster database names the current stage. A
+//! rollout therefore survives the failure of the leader, a daemon or the power at any time. `baselines::rollout`
+//! decides the next step. The state machine (`store::machine::rollouts`) guarantees that a rollout never takes two
+//! nodes out of service at once.
 
 mod begin;
 mod dpkg;
@@ -40,17 +41,17 @@ use crate::Node;
 use file_store::{Store, StoreError};
 use std::sync::{Mutex, PoisonError};
 
-/// The present activity of this node in a rollout, in words, for people who look.
+/// Descriptions of this node's current rollout activity, for display.
 #[derive(Debug, Default)]
 pub(crate) struct RolloutProgress {
-    /// In its own turn.
+    /// The activity in this node's own turn.
     turn: Mutex<Option<String>>,
-    /// As the leader.
+    /// The activity as the leader.
     lead: Mutex<Option<String>>,
 }
 
 impl RolloutProgress {
-    /// What this node does, or waits for; in its own turn first.
+    /// Returns the current activity. This node's own turn takes precedence over its activity as the leader.
     pub(crate) fn activity(&self) -> Option<String> {
         let read = |part: &Mutex<Option<String>>| part.lock().unwrap_or_else(PoisonError::into_inner).clone();
         read(&self.turn).or_else(|| read(&self.lead))
@@ -65,7 +66,7 @@ impl RolloutProgress {
     }
 }
 
-/// The store of the files that this node keeps.
+/// Opens the local file store.
 ///
 /// # Errors
 /// [`StoreError`]: the data directory cannot be written.

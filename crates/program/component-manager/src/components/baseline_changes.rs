@@ -1,4 +1,4 @@
-//! Baselines are drafted, checked and installed here.
+//! Drafts, verifies and installs baselines.
 
 use super::inventories::cluster_inventories;
 use super::verified::verified_baseline;
@@ -18,22 +18,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Steps back, and waivers, hold so long unless the request says how long.
+/// How long a lowered baseline or a waiver is valid, unless the request specifies a duration.
 const HOLD: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// The name under which the cluster itself signs.
+/// The signer name of the cluster's own key.
 const CLUSTER: &str = "cluster";
 
-/// A baseline that was asked for, to be signed.
+/// A requested baseline that has not been signed yet.
 #[derive(Debug)]
 pub struct Draft {
-    /// The baseline.
+    /// The drafted baseline.
     pub baseline: Baseline,
-    /// The present one.
+    /// The current baseline, if one exists.
     pub before: Option<Baseline>,
-    /// Whether the present one says the same already, and is in use.
+    /// Whether the current baseline is equivalent to the draft and is in effect.
     pub needless: bool,
-    /// The signatures that it needs.
+    /// The signatures and the reason that the change requires.
     pub needed: Needed,
 }
 
@@ -44,8 +44,8 @@ fn refused(text: impl Into<String>) -> RequestError {
 /// Drafts the baseline that a request describes.
 ///
 /// # Errors
-/// Nodes differ, or do not answer; a file, package or baseline is not there; a reason is missing.
-pub async fn draft(node: &Node, actor: &Actor, wish: &BaselineWish) -> Result<Draft, RequestError> {
+/// Nodes differ or do not respond; a file, package or baseline does not exist; or a required reason is missing.
+pub async fn draft(node: &Node, actor: &Actor, request: &BaselineWish) -> Result<Draft, RequestError> {
     let state = node.state();
     let Some(cluster) = state.cluster.as_ref().map(|cluster| cluster.id) else {
         return Err(RequestError::NoCluster(node.why_no_cluster()));
@@ -55,30 +55,30 @@ pub async fn draft(node: &Node, actor: &Actor, wish: &BaselineWish) -> Result<Dr
         Some(signed) => Some(signed.baseline().map_err(|error| refused(error.to_string()))?),
         None => None,
     };
-    let maker = Maker { cluster, made, by: actor.to_string(), reason: wish.reason.clone(), expires: None };
-    let mut baseline = match (wish.kind, &before) {
+    let maker = Maker { cluster, made, by: actor.to_string(), reason: request.reason.clone(), expires: None };
+    let mut baseline = match (request.kind, &before) {
         (BaselineKind::Capture | BaselineKind::Raise, _) => {
-            captured(node, wish, before.as_ref(), maker).await?
+            captured(node, request, before.as_ref(), maker).await?
         }
-        (_, None) => return Err(refused("nothing was validated yet").next("steadfast baseline capture")),
+        (_, None) => return Err(refused("no baseline has been captured").next("steadfast baseline capture")),
         (BaselineKind::Rollback, Some(before)) => {
-            capture::rollback(before, &target(&state, before, wish)?, maker)
+            capture::rollback(before, &target(&state, before, request)?, maker)
         }
         (BaselineKind::Rules, Some(before)) => capture::rules(before, maker),
     };
-    let until = made.plus(wish.hold_s.map_or(HOLD, Duration::from_secs));
-    change_rules(&mut baseline, wish, until)?;
+    let until = made.plus(request.hold_s.map_or(HOLD, Duration::from_secs));
+    change_rules(&mut baseline, request, until)?;
     let needed = change::needed(before.as_ref(), &baseline, valid_signers(&state, made).len(), made);
-    if wish.kind == BaselineKind::Raise && !needed.lowered.is_empty() {
+    if request.kind == BaselineKind::Raise && !needed.lowered.is_empty() {
         let what = some(&needed.lowered);
         let text =
-            format!("this would not only raise it: {what}; if that is right, capture it, with a reason");
+            format!("the change would lower the baseline ({what}); if intended, capture it with a reason");
         return Err(refused(text).next("steadfast baseline capture --reason WHY"));
     }
     if needed.reason {
         if baseline.reason.as_ref().is_none_or(|reason| reason.trim().is_empty()) {
-            let text = format!("this takes something back, and needs a reason: {}", some(&needed.lowered));
-            return Err(refused(text).next("the same with `--reason WHY`"));
+            let text = format!("a reason is required to lower the baseline: {}", some(&needed.lowered));
+            return Err(refused(text).next("repeat the command with `--reason WHY`"));
         }
         baseline.expires = Some(until);
     }
@@ -95,7 +95,7 @@ fn some(all: &[String]) -> String {
     }
 }
 
-/// The signers whose signatures count at that time.
+/// Returns the signers that have not expired at `now`.
 #[must_use]
 pub fn valid_signers(state: &ClusterState, now: Timestamp) -> BTreeMap<String, SignerRecord> {
     let is_valid = |record: &SignerRecord| record.expires.is_none_or(|expires| now < expires);
@@ -105,7 +105,7 @@ pub fn valid_signers(state: &ClusterState, now: Timestamp) -> BTreeMap<String, S
 
 async fn captured(
     node: &Node,
-    wish: &BaselineWish,
+    request: &BaselineWish,
     before: Option<&Baseline>,
     maker: Maker,
 ) -> Result<Baseline, RequestError> {
@@ -113,92 +113,92 @@ async fn captured(
     let members = node.state();
     let is_in_maintenance =
         |name: &NodeName| members.node_named(name).is_some_and(|(_, record)| record.readiness.maintenance);
-    if wish.nodes.is_empty() {
+    if request.nodes.is_empty() {
         if let Some(Silent { node, reason }) = silent.first() {
-            let text = format!("{node} does not say what it has ({reason}), and a baseline is for all nodes");
+            let text = format!("{node} did not report its components ({reason}); a baseline covers all nodes");
             return Err(refused(text).next("steadfast baseline capture --node N1 --node N2"));
         }
         nodes.retain(|name, _| !is_in_maintenance(name));
     } else {
-        for name in &wish.nodes {
+        for name in &request.nodes {
             if !nodes.keys().any(|other| other.as_str() == name) {
                 let why =
-                    silent.iter().find(|it| it.node == *name).map_or("no such node", |it| it.reason.as_str());
-                return Err(refused(format!("{name} cannot be asked: {why}")).next("steadfast node list"));
+                    silent.iter().find(|s| s.node == *name).map_or("no such node", |s| s.reason.as_str());
+                return Err(refused(format!("cannot query node {name}: {why}")).next("steadfast node list"));
             }
         }
-        nodes.retain(|name, _| wish.nodes.iter().any(|wanted| wanted == name.as_str()));
+        nodes.retain(|name, _| request.nodes.iter().any(|wanted| wanted == name.as_str()));
     }
-    let right = match &wish.right {
+    let reference_node = match &request.right {
         Some(name) => match nodes.keys().find(|node| node.as_str() == name) {
             Some(node) => Some(node.clone()),
-            None => return Err(refused(format!("{name} is none of the nodes that are captured"))),
+            None => return Err(refused(format!("{name} is not one of the captured nodes"))),
         },
         None => None,
     };
     if nodes.values().all(|node| node.subjects.is_empty()) {
-        let text = "no resource stands on any file: there is nothing to validate";
+        let text = "there is nothing to capture because no resource depends on any file";
         return Err(refused(text).next("steadfast apply -f FILE"));
     }
-    let told: Vec<String> = nodes.values().flat_map(|node| node.troubles.iter().cloned()).collect();
-    if let Some(trouble) = told.first() {
+    let errors: Vec<String> = nodes.values().flat_map(|node| node.troubles.iter().cloned()).collect();
+    if let Some(error) = errors.first() {
         return Err(refused(format!(
-            "the packages cannot be told, so no version could be validated: {trouble}"
+            "cannot capture package versions because a package database is unreadable: {error}"
         )));
     }
-    capture::capture(before, &nodes, right.as_ref(), maker).map_err(|error| {
-        refused(format!("{error}; mend the ones that are wrong, or say whose are right"))
+    capture::capture(before, &nodes, reference_node.as_ref(), maker).map_err(|error| {
+        refused(format!("{error}; repair the incorrect nodes, or specify the node to capture from"))
             .next("steadfast baseline capture --from NODE")
     })
 }
 
-/// The baseline that is gone back to.
-fn target(state: &ClusterState, before: &Baseline, wish: &BaselineWish) -> Result<Baseline, RequestError> {
+/// Returns the baseline that a rollback restores.
+fn target(state: &ClusterState, before: &Baseline, request: &BaselineWish) -> Result<Baseline, RequestError> {
     let kept = state.baselines.iter().filter_map(|signed| signed.baseline().ok());
-    let kept: Vec<Baseline> = kept.filter(|it| it.generation < before.generation).collect();
+    let kept: Vec<Baseline> = kept.filter(|baseline| baseline.generation < before.generation).collect();
     let present = before.generation;
-    let found = match wish.to {
+    let found = match request.to {
         None => capture::former(&kept, before).ok_or_else(|| {
             format!(
-                "there is nothing to go back to: no baseline before {present} is kept that had other files"
+                "cannot roll back: no retained baseline before {present} has different files"
             )
         }),
         Some(to) if to == present.0 => {
-            Err(format!("baseline {to} is the present one; `steadfast repair` brings nodes to it"))
+            Err(format!("baseline {to} is the current baseline; run `steadfast repair` to restore nodes to it"))
         }
-        Some(to) => kept.iter().find(|it| it.generation.0 == to).ok_or_else(|| {
-            let have: Vec<String> = kept.iter().map(|it| it.generation.to_string()).collect();
-            let there = if have.is_empty() { "none".to_owned() } else { have.join(", ") };
-            format!("there is no baseline {to} to go back to; kept before {present} are: {there}")
+        Some(to) => kept.iter().find(|old| old.generation.0 == to).ok_or_else(|| {
+            let generations: Vec<String> = kept.iter().map(|old| old.generation.to_string()).collect();
+            let retained = if generations.is_empty() { "none".to_owned() } else { generations.join(", ") };
+            format!("cannot roll back to baseline {to}; retained baselines before {present}: {retained}")
         }),
     };
     found.cloned().map_err(|why| refused(why).next("steadfast baseline history"))
 }
 
-fn change_rules(baseline: &mut Baseline, wish: &BaselineWish, until: Timestamp) -> Result<(), RequestError> {
-    for package in &wish.drop_floors {
+fn change_rules(baseline: &mut Baseline, request: &BaselineWish, until: Timestamp) -> Result<(), RequestError> {
+    for package in &request.drop_floors {
         if baseline.floors.remove(package).is_none() {
             return Err(refused(format!("there is no floor for {package}")).next("steadfast baseline show"));
         }
     }
-    let reason = wish.reason.clone().unwrap_or_default();
-    for floor in &wish.floors {
-        let of_it = baseline.components.values().filter_map(|it| it.package.as_ref());
-        let scheme = of_it.clone().find(|it| it.name == floor.package).map(|it| it.scheme);
+    let reason = request.reason.clone().unwrap_or_default();
+    for floor in &request.floors {
+        let mut packages = baseline.components.values().filter_map(|file| file.package.as_ref());
+        let scheme = packages.find(|package| package.name == floor.package).map(|package| package.scheme);
         let scheme = scheme.unwrap_or(PackageScheme::Dpkg);
         let parsed = baselines::version::Version::parse(baselines::compare::scheme(scheme), &floor.version);
         parsed.map_err(|error| RequestError::Invalid(error.to_string()))?;
         let new = Floor { version: floor.version.clone(), scheme, reason: reason.clone() };
         baseline.floors.insert(floor.package.clone(), new);
     }
-    let rule = |it: &api::OrderShown| OrderRule { first: it.first.clone(), then: it.then.clone() };
-    let dropped: Vec<OrderRule> = wish.drop_order.iter().map(rule).collect();
+    let rule = |order: &api::OrderShown| OrderRule { first: order.first.clone(), then: order.then.clone() };
+    let dropped: Vec<OrderRule> = request.drop_order.iter().map(rule).collect();
     baseline.order.retain(|rule| !dropped.contains(rule));
-    for rule in wish.order.iter().map(rule) {
+    for rule in request.order.iter().map(rule) {
         let opposite = OrderRule { first: rule.then.clone(), then: rule.first.clone() };
         if baseline.order.contains(&opposite) || rule.first == rule.then {
             let text = format!(
-                "`{}` cannot come before `{}`: there is a rule to the contrary",
+                "`{}` cannot be ordered before `{}`: that contradicts an ordering rule",
                 rule.first, rule.then
             );
             return Err(refused(text));
@@ -207,11 +207,11 @@ fn change_rules(baseline: &mut Baseline, wish: &BaselineWish, until: Timestamp) 
             baseline.order.push(rule);
         }
     }
-    let node = match &wish.waive_on {
+    let node = match &request.waive_on {
         Some(name) => Some(name.parse::<NodeName>().map_err(|error| refused(error.to_string()))?),
         None => None,
     };
-    for path in &wish.waive {
+    for path in &request.waive {
         let path =
             path.parse().map_err(|error: model::address::InvalidAddress| refused(error.to_string()))?;
         baseline.waivers.push(Waiver {
@@ -225,16 +225,16 @@ fn change_rules(baseline: &mut Baseline, wish: &BaselineWish, until: Timestamp) 
     Ok(())
 }
 
-/// The text of a baseline, as it is signed.
+/// Returns the serialized form of a baseline, which signatures cover.
 #[must_use]
 pub fn signed_text(baseline: &Baseline) -> String {
     String::from_utf8_lossy(&Versioned::encode(baseline)).into_owned()
 }
 
-/// Installs a baseline. The cluster signs it too, if so wanted.
+/// Installs a baseline. With `cluster_signs`, the cluster adds its own signature.
 ///
 /// # Errors
-/// It is none, or too few have signed it, or somebody was faster.
+/// The baseline is invalid, has too few signatures, or another baseline was installed concurrently.
 pub async fn install(
     node: &Node,
     actor: Actor,
@@ -246,10 +246,10 @@ pub async fn install(
     Ok(baseline)
 }
 
-/// Checks that enough valid signers have signed a baseline. The cluster signs it too, if so wanted.
+/// Checks that enough valid signers have signed a baseline. With `cluster_signs`, the cluster adds its own signature.
 ///
 /// # Errors
-/// It is none, is another cluster's, or too few have signed it.
+/// The baseline is invalid, belongs to another cluster, or has too few signatures.
 pub async fn check_signed(
     node: &Node,
     actor: &Actor,
@@ -259,7 +259,7 @@ pub async fn check_signed(
     check_signed_with(node, actor, signed, cluster_signs, &BTreeSet::new()).await
 }
 
-/// The same, where the signers of its source count besides.
+/// Like [`check_signed`], but also counts `extra_signers`, who signed the bundle that the baseline results from.
 ///
 /// # Errors
 /// As [`check_signed`].
@@ -268,67 +268,67 @@ pub(crate) async fn check_signed_with(
     actor: &Actor,
     mut signed: SignedBaseline,
     cluster_signs: bool,
-    besides: &BTreeSet<String>,
+    extra_signers: &BTreeSet<String>,
 ) -> Result<(SignedBaseline, Baseline), RequestError> {
     let read = |signed: &SignedBaseline| {
-        signed.baseline().map_err(|error| refused(format!("this is no baseline: {error}")))
+        signed.baseline().map_err(|error| refused(format!("invalid baseline: {error}")))
     };
     let baseline = read(&signed)?;
     let state = node.state();
     let here = state.cluster.as_ref().map(|cluster| cluster.id);
     if here != Some(baseline.cluster) {
-        let text = "this baseline is of another cluster: what is validated there says nothing of these nodes";
+        let text = "this baseline belongs to another cluster and does not apply to these nodes";
         return Err(refused(text).next("steadfast baseline capture"));
     }
     if cluster_signs {
         let seed = cluster_key(node, actor).await?;
-        signed.signatures.retain(|one| one.signer != CLUSTER);
+        signed.signatures.retain(|signature| signature.signer != CLUSTER);
         let own = baselines::signature::sign(CLUSTER, seed.expose_secret(), &signed.text);
-        signed.signatures.push(own.map_err(|error| refused(format!("the cluster's key: {error}")))?);
+        signed.signatures.push(own.map_err(|error| refused(format!("invalid cluster key: {error}")))?);
     }
     let state = node.state();
     let now = clock::wall();
     let signers = valid_signers(&state, now);
     let bad = baselines::signature::refused(&signed, &state.signers, CLUSTER);
     if !bad.is_empty() {
-        let text = format!("a signature is no good: {}", bad.join("; "));
+        let text = format!("invalid signature: {}", bad.join("; "));
         return Err(refused(text).next("steadfast baseline signer list"));
     }
     let (baseline, mut good) =
         baselines::signature::verify(&signed, &signers).map_err(|error| refused(error.to_string()))?;
-    good.extend(besides.iter().filter(|name| signers.contains_key(*name)).cloned());
+    good.extend(extra_signers.iter().filter(|name| signers.contains_key(*name)).cloned());
     let before = state.baselines.last().and_then(|signed| signed.baseline().ok());
     let needed = change::needed(before.as_ref(), &baseline, signers.len(), now);
     if good.len() < needed.signers {
         let names: Vec<&str> = signers.keys().map(String::as_str).collect();
         let text = format!(
-            "this takes something back ({}), so {} of those who may sign have to ({}); {} has",
+            "this change lowers the baseline ({}) and requires {} of the signers ({}); signed by: {}",
             some(&needed.lowered),
             needed.signers,
             names.join(", "),
-            good.iter().next().map_or("nobody", String::as_str),
+            good.iter().next().map_or("none", String::as_str),
         );
-        return Err(refused(text).next("the same with `--key FILE` of another signer"));
+        return Err(refused(text).next("repeat the command with `--key FILE` of another signer"));
     }
     if needed.reason && baseline.reason.as_ref().is_none_or(|reason| reason.trim().is_empty()) {
-        return Err(refused("this takes something back, and carries no reason"));
+        return Err(refused("this change lowers the baseline but has no reason"));
     }
     Ok((signed, baseline))
 }
 
-/// The cluster's own key, which is made when it is needed first.
+/// Returns the cluster's signing key, and generates it on first use.
 async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError> {
     if let Some(record) = node.state().signers.get(CLUSTER) {
         let none = || {
-            refused("the signer `cluster` is a person's: the cluster has no key")
+            refused("the cluster has no signing key: the signer `cluster` belongs to a user")
                 .next("steadfast baseline signer list")
         };
         return record.private_key.clone().ok_or_else(none);
     }
-    // Before the first baseline it has no key yet, whoever else may sign.
+    // Before the first baseline, the key has not been generated yet, even if other signers are enrolled.
     if !node.state().signers.is_empty() && !node.state().baselines.is_empty() {
-        let text = "the cluster itself may not sign any more: somebody removed its key";
-        return Err(refused(text).next("the same with `--key FILE` and `--without-cluster`"));
+        let text = "the cluster can no longer sign baselines because its key was removed";
+        return Err(refused(text).next("repeat the command with `--key FILE` and `--without-cluster`"));
     }
     let seed = STANDARD.encode(clock::random::<32>());
     let public_key = baselines::signature::public_key(&seed).map_err(|error| refused(error.to_string()))?;
@@ -340,11 +340,11 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
     };
     match node.write(actor.clone(), command).await {
         Ok(revision) => {
-            // What it signs is checked against the signers that this node knows.
+            // Signatures are verified against the local copy of the signers, which must include the new key.
             node.catch_up(revision).await;
             Ok(Secret::new(seed))
         }
-        // Another was faster.
+        // A concurrent request may have added the key first.
         Err(problem) => {
             let there = node.state().signers.get(CLUSTER).and_then(|record| record.private_key.clone());
             there.ok_or_else(|| problem.into())
@@ -352,27 +352,27 @@ async fn cluster_key(node: &Node, actor: &Actor) -> Result<Secret, RequestError>
     }
 }
 
-/// A baseline as clients send it.
+/// Converts a signed baseline from its API representation.
 #[must_use]
 pub fn signed_baseline(text: &api::SignedText) -> SignedBaseline {
-    let one = |it: &api::SignatureShown| BaselineSignature {
-        signer: it.signer.clone(),
-        signature: it.signature.clone(),
+    let convert = |entry: &api::SignatureShown| BaselineSignature {
+        signer: entry.signer.clone(),
+        signature: entry.signature.clone(),
     };
-    SignedBaseline { text: text.text.clone(), signatures: text.signatures.iter().map(one).collect() }
+    SignedBaseline { text: text.text.clone(), signatures: text.signatures.iter().map(convert).collect() }
 }
 
-/// The components that differ between two baselines, as they are shown.
+/// Returns the components that differ between two baselines, in their API representation.
 #[must_use]
 pub fn changed_components(
     from: &BTreeMap<AbsolutePath, Component>,
     to: &BTreeMap<AbsolutePath, Component>,
 ) -> Vec<ComponentChange> {
-    let shown = |it: change::Change| ComponentChange {
-        path: it.path.to_string(),
-        direction: it.direction.to_string(),
-        from: it.from,
-        to: it.to,
+    let to_api = |difference: change::Change| ComponentChange {
+        path: difference.path.to_string(),
+        direction: difference.direction.to_string(),
+        from: difference.from,
+        to: difference.to,
     };
-    change::between(from, to).into_iter().map(shown).collect()
+    change::between(from, to).into_iter().map(to_api).collect()
 }

@@ -1,5 +1,5 @@
-//! Facts about files beyond their contents: the package of a file, the symbols that a library defines; and whether a
-//! package manager is at work.
+//! File metadata beyond the contents: the owning package, and the symbols that a library defines. Also detects whether
+//! a package manager is running.
 
 use baselines::inventory::{PathContent, Seen};
 use inventory::Raw;
@@ -10,25 +10,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-/// A process that holds one of these locks works on the database beside it (dpkg(1), rpm(8)).
+/// A process that holds one of these locks is modifying the corresponding package database (dpkg(1), rpm(8)).
 const LOCKS: [&str; 3] = ["/var/lib/dpkg/lock", "/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"];
 
-/// Between two tries to read what could not be read.
+/// The delay before an unreadable package database is read again.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// So long an installation may take that excuses what it has changed. One that asks a question and is never
-/// answered is none.
+/// How long a running installation excuses the changes that it makes. The limit covers an installer that waits
+/// indefinitely at a prompt.
 const INSTALLATION_MAX: Duration = Duration::from_secs(300);
 
-/// Package databases, read when they have changed.
+/// A cache of the package databases, reloaded when they change.
 pub(super) struct Facts {
     packages: Packages,
     owners: BTreeMap<PathBuf, Option<FileOwner>>,
-    /// Those that have changed since it was found out whether they are what their packages brought.
+    /// Files that have changed since they were last verified against their packages.
     changed: BTreeSet<PathBuf>,
     installing_since: Option<Instant>,
     read: Instant,
-    /// The problems of the databases, in sentences.
+    /// Error messages for databases that cannot be read.
     pub(super) troubles: Vec<String>,
 }
 
@@ -46,9 +46,9 @@ impl Facts {
         }
     }
 
-    /// Reads the databases again, if they have changed; whether they have.
+    /// Reloads the databases if they have changed or a retry is due. Returns whether they were reloaded.
     pub(super) fn refresh(&mut self, installing: bool) -> bool {
-        // One that could not be read may be mended without any trace that is looked at here.
+        // An unreadable database can be repaired without changing the stamp, so it is retried periodically.
         let is_due = !self.troubles.is_empty() && !installing && self.read.elapsed() > AGAIN;
         if !self.has_changed() && !is_due {
             return false;
@@ -57,12 +57,12 @@ impl Facts {
         true
     }
 
-    /// Whether the databases are others than those that were read.
+    /// Whether the databases have changed since they were read.
     pub(super) fn has_changed(&self) -> bool {
         self.packages.stamp() != self.packages.stamp_now()
     }
 
-    /// Whether a package manager is at work, and has been for no longer than one may be.
+    /// Whether a package manager is running, and has been for less than `INSTALLATION_GRACE_PERIOD`.
     pub(super) fn is_installing(&mut self) -> bool {
         if !LOCKS.iter().any(|path| packages::lock::is_locked(Path::new(path))) {
             self.installing_since = None;
@@ -71,7 +71,7 @@ impl Facts {
         self.installing_since.get_or_insert_with(Instant::now).elapsed() < INSTALLATION_MAX
     }
 
-    /// Finds out to whom these files belong, at once: each question to a database goes through all of it.
+    /// Looks up the owning packages of these files in one batch, because each query scans a whole database.
     pub(super) fn learn<'p>(&mut self, paths: impl IntoIterator<Item = &'p Path>) {
         let (known, new): (Vec<&Path>, Vec<&Path>) =
             paths.into_iter().partition(|path| self.owners.contains_key(*path));
@@ -100,13 +100,13 @@ impl Facts {
         }
     }
 
-    /// A file has changed: whether it is what its package brought is to be found out anew. To which it belongs
-    /// changes with the databases alone.
+    /// Marks a file as changed, so that it is verified against its package again. Its owning package changes only
+    /// when the databases do.
     pub(super) fn has_changed_file(&mut self, path: &Path) {
         self.changed.insert(path.to_owned());
     }
 
-    /// A file with its package and symbols. For one with the validated contents those of the baseline are taken.
+    /// Returns a file with its package and symbols. If the content matches `validated`, both are copied from there.
     pub(super) fn found(&self, path: &AbsolutePath, raw: &Raw, validated: Option<&Component>) -> PathContent {
         let (content, mode, uid, gid) = match raw {
             Raw::Missing => return PathContent::Missing,
@@ -128,12 +128,12 @@ impl Facts {
         PathContent::There(Box::new(Seen { component, as_packaged }))
     }
 
-    /// Which of these packages are installed.
+    /// Returns the installed versions of these packages.
     pub(super) fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
         self.packages.installed(names)
     }
 
-    /// When these packages were unpacked last.
+    /// Returns the time at which each of these packages was last unpacked.
     pub(super) fn unpacked(&self, names: &BTreeSet<&str>) -> BTreeMap<String, Timestamp> {
         let changed = self.packages.changed(names).into_iter();
         let at = |time: std::time::SystemTime| {
@@ -144,7 +144,7 @@ impl Facts {
     }
 }
 
-/// The symbols that a library defines; none for other files.
+/// Returns the symbols that a library defines; empty for other files.
 fn symbols(path: &Path) -> (Vec<String>, Option<model::stored::SymbolSet>) {
     elf::Image::read(path).map(|image| baselines::symbols::defined_symbols(&image)).unwrap_or_default()
 }
@@ -157,6 +157,6 @@ mod tests {
     fn a_program_is_no_library_whatever_it_defines() {
         assert_eq!(symbols(Path::new("/proc/self/exe")), (Vec::new(), None));
         let libc = elf::Search::of_this_machine().first("libc.so.6").unwrap();
-        assert!(symbols(&libc).1.is_some(), "a library may be run too");
+        assert!(symbols(&libc).1.is_some(), "a library can also be executable");
     }
 }

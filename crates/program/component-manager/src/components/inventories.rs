@@ -1,4 +1,4 @@
-//! The components of all nodes, as each of them observed its own.
+//! Collects the component inventories of all nodes. Each node reports its own.
 
 use crate::{CallError, Node, peer_requests};
 use api::Silent;
@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// So long a node may take to read all of its components anew: some hundred megabytes from a cold disk.
+/// The time that a node has to rescan its components, which can be several hundred megabytes on a cold disk.
 const READ_MAX: Duration = Duration::from_secs(60);
 
-/// So long a node may take to find the files that a declarative file needs which was just applied.
+/// The time that a node has to resolve the file dependencies of a newly applied cluster configuration.
 const SETTLE_MAX: Duration = Duration::from_secs(10);
 
 /// A request for the components of a node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct InventoryRequest {
-    /// Whether everything is to be read anew.
+    /// Whether the node rescans all files before it responds.
     pub fresh: bool,
-    /// The answer is to include what is needed as of that revision of the database.
+    /// The response must cover the resources configured at this revision of the cluster database.
     pub revision: Revision,
 }
 
@@ -35,27 +35,27 @@ pub async fn own_inventory(node: &Node, request: InventoryRequest) -> NodeInvent
     inventory
 }
 
-/// The components of all nodes, and the nodes that do not answer.
+/// Returns the inventories of all nodes that respond, and a list of those that do not.
 pub async fn cluster_inventories(
     node: &Node,
     fresh: bool,
 ) -> (BTreeMap<NodeName, NodeInventory>, Vec<Silent>) {
     let others = node.others();
     let request = InventoryRequest { fresh, revision: node.state().revision };
-    let asked = others.iter().map(|other| async move {
-        let answer = match node.is_up(other.id) {
+    let requests = others.iter().map(|other| async move {
+        let response = match node.is_up(other.id) {
             true => node.call_json(other.id, peer_requests::COMPONENTS, &request, READ_MAX).await,
-            false => Err(CallError("it is down".to_owned())),
+            false => Err(CallError("the node is down".to_owned())),
         };
-        (other.name.clone(), answer)
+        (other.name.clone(), response)
     });
-    let (own, answers) = tokio::join!(own_inventory(node, request), futures::future::join_all(asked));
-    let (mut nodes, mut silent) = (BTreeMap::from([(node.name().clone(), own)]), Vec::new());
-    for (name, answer) in answers {
-        match answer {
+    let (own, responses) = tokio::join!(own_inventory(node, request), futures::future::join_all(requests));
+    let (mut nodes, mut unresponsive) = (BTreeMap::from([(node.name().clone(), own)]), Vec::new());
+    for (name, response) in responses {
+        match response {
             Ok(inventory) => drop(nodes.insert(name, inventory)),
-            Err(error) => silent.push(Silent { node: name.to_string(), reason: error.to_string() }),
+            Err(error) => unresponsive.push(Silent { node: name.to_string(), reason: error.to_string() }),
         }
     }
-    (nodes, silent)
+    (nodes, unresponsive)
 }

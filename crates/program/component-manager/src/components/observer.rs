@@ -1,11 +1,11 @@
-//! The thread that watches components.
+//! The thread that monitors components.
 //!
-//! Notified of a change by the kernel, it looks at once; and every two seconds in any case, which costs an `lstat` for
-//! each file. A change without notice (a write through a mapping) is found by reading everything again, a part at each
-//! look, within thirty seconds as long as it is not too much for that ([`reread`]). If more happened than
-//! the kernel remembers, everything is read at once.
+//! The observer scans immediately when the kernel reports a change, and otherwise every two seconds, at the cost of one
+//! `lstat` per file. Changes without a notification (writes through a memory mapping) are detected by rereading some
+//! of the files in each scan, so that all are covered within 30 seconds unless their total size exceeds the budget
+//! ([`reread`]). If the kernel's event queue overflows, all files are reread immediately.
 //!
-//! It holds nothing that cannot be found out again, and begins anew if it fails.
+//! All of its state can be rebuilt, and the thread is restarted if it fails.
 
 use super::facts::Facts;
 use super::reread::{self, Reread};
@@ -24,26 +24,26 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Between two looks at everything. A look at 100 files takes a quarter of a millisecond.
+/// The interval between scans. Scanning 100 files takes 0.25 ms.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// While packages are installed: the end of an installation shows only in the release of a lock.
+/// The scan interval while packages are being installed. Only the release of a lock shows that an installation is done.
 const LOOK_AT_INSTALLATION: Duration = Duration::from_millis(200);
 
-/// Between two looks at what processes have loaded, unless something has changed: a look costs some 50
-/// microseconds for each process.
+/// The interval between scans of the files that processes have loaded, unless a file has changed. A scan costs about
+/// 50 microseconds per process.
 const PROCESSES: Duration = Duration::from_secs(30);
 
-/// After a change of which nobody knows whether it matters. Whoever changes one file mostly changes more.
+/// The scan delay after a change that may be irrelevant. Changes usually come in bursts.
 const COALESCE: Duration = Duration::from_millis(20);
 
-/// After a write to a file that is still open: it is read once nothing has followed for so long.
+/// The scan delay after a write to a file that is still open, which gives further writes time to complete.
 const SETTLE: Duration = Duration::from_millis(10);
 
-/// Names of files that were changed are kept with who did it, so many.
+/// The maximum number of file names for which the modifying process is remembered.
 const CHANGERS_MAX: usize = 1_024;
 
-/// How the thread gets its job, and publishes its observations.
+/// The channels through which the thread receives its job and publishes its observations.
 pub(super) struct Channels {
     pub(super) job: Box<dyn Fn() -> Arc<WatchJob> + Send>,
     pub(super) wake: Arc<OwnedFd>,
@@ -53,12 +53,12 @@ pub(super) struct Channels {
 
 /// Watches components until `stop` is set.
 pub(super) fn run(channels: &Channels, stop: &std::sync::atomic::AtomicBool) {
-    // Reads the package databases when it begins, so there is none while there is nothing to watch.
+    // An observer reads the package databases when it is created, so none exists while there is nothing to monitor.
     let (mut observer, mut scans) = (None, 0);
     while !stop.load(std::sync::atomic::Ordering::Relaxed) {
         let job = (channels.job)();
         if job.subjects.is_empty() && job.baseline.is_none() && job.scans == scans {
-            // No resource needs files: the usual case of a cluster of addresses alone.
+            // No resource depends on files, which is typical of a cluster that has only virtual IPs.
             observer = None;
             wait_for_wake(&channels.wake);
             *channels.looked.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
@@ -77,9 +77,9 @@ pub(super) fn run(channels: &Channels, stop: &std::sync::atomic::AtomicBool) {
 }
 
 fn wait_for_wake(wake: &OwnedFd) {
-    let mut asked = [rustix::event::PollFd::new(wake, rustix::event::PollFlags::IN)];
+    let mut poll_fds = [rustix::event::PollFd::new(wake, rustix::event::PollFlags::IN)];
     let limit = rustix::event::Timespec { tv_sec: 10, tv_nsec: 0 };
-    let _ = rustix::event::poll(&mut asked, Some(&limit));
+    let _ = rustix::event::poll(&mut poll_fds, Some(&limit));
     drain(wake);
 }
 
@@ -87,11 +87,11 @@ fn drain(wake: &OwnedFd) {
     let _ = rustix::io::read(wake, &mut [0_u8; 8]);
 }
 
-/// Which part of the closures is to be found out anew.
+/// Which dependency closures must be resolved again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Anew {
     Nothing,
-    /// Those in which a file has changed.
+    /// The closures that contain a changed file.
     Changed,
     All,
 }
@@ -102,32 +102,32 @@ struct Observer {
     watch: Result<Watch, String>,
     facts: Facts,
     closures: BTreeMap<String, Arc<Closure>>,
-    /// Every watched file, as it was seen last.
+    /// The last observed state of every monitored file.
     files: BTreeMap<AbsolutePath, PathContent>,
-    /// Their names, without folders.
+    /// The base names of the monitored files.
     names: BTreeSet<OsString>,
     changers: HashMap<OsString, String>,
-    /// Names of files that were changed, in whichever folder.
+    /// The base names of files that were reported as changed, in any directory.
     changed_names: BTreeSet<OsString>,
     anew: Anew,
-    /// Everything is to be read, whatever its mark says.
+    /// Whether the next scan rereads all files, even if their metadata is unchanged.
     closely: bool,
-    /// Everything is to be found out about it, also of what is as it was validated.
+    /// Whether the next scan looks up packages and symbols for all files, including those that match the baseline.
     thoroughly: bool,
     looked: Instant,
-    /// When everything was found out anew.
+    /// The time at which all closures were last resolved.
     resolved: Instant,
-    /// A package manager was at work while it was looked.
+    /// Whether a package manager was running during the scan.
     installing: bool,
     reread: Reread,
-    /// When processes were looked at.
+    /// The time of the last process scan.
     processes: Option<Instant>,
     stale: BTreeMap<String, BTreeSet<Stale>>,
     used: BTreeMap<String, BTreeSet<AbsolutePath>>,
     published: Option<Published>,
 }
 
-/// What was published last, to find out whether anything is new.
+/// The last published state, used to suppress unchanged observations.
 #[derive(PartialEq)]
 struct Published {
     job: Arc<WatchJob>,
@@ -165,7 +165,7 @@ impl Observer {
         }
     }
 
-    /// Takes over a job.
+    /// Switches to `job`, and invalidates the state that the change affects.
     fn take(&mut self, job: &Arc<WatchJob>) {
         if *self.job == **job {
             return;
@@ -183,18 +183,18 @@ impl Observer {
         self.job = job.clone();
     }
 
-    /// One look at everything.
+    /// Runs one scan of files, dependency closures and processes.
     fn look(&mut self) {
         self.looked = Instant::now();
-        // Asked before anything is looked at, and again before it is judged: whoever finished in between has changed
-        // the files that were seen, and databases that were read before.
+        // Checked before the scan and again before the comparison. An installer that finishes in between has changed
+        // the scanned files, and has made the databases that were read earlier stale.
         self.installing = self.facts.is_installing();
         if self.facts.refresh(self.installing) {
-            // Installed programs may be found now, and new files have an owner.
+            // Newly installed programs can be found now, and new files have an owning package.
             (self.anew, self.thoroughly) = (Anew::All, true);
         }
-        let closely = std::mem::take(&mut self.closely);
-        let mut changed = self.look_at_files(closely);
+        let force_reread = std::mem::take(&mut self.closely);
+        let mut changed = self.look_at_files(force_reread);
         let loader = Path::new("/etc/ld.so.cache");
         if self.looker.look(loader).is_new {
             self.anew = Anew::All;
@@ -202,13 +202,13 @@ impl Observer {
         if !changed.is_empty() {
             self.anew = self.anew.max(Anew::Changed);
         }
-        // A file of a known name that is none of those that are looked after: it may come before one of them.
+        // An unmonitored file with the name of a monitored one has changed. It may shadow that file in a search path.
         let changed_here =
             |name: &OsString| changed.iter().any(|path| path.as_path().file_name() == Some(name));
         let is_elsewhere = std::mem::take(&mut self.changed_names).iter().any(|name| !changed_here(name));
-        let is_blind = self.watch.as_ref().map_or(true, Watch::is_partial);
-        let is_untold = is_blind && self.resolved.elapsed() >= reread::PERIOD;
-        if is_elsewhere || is_untold {
+        let lacks_notifications = self.watch.as_ref().map_or(true, Watch::is_partial);
+        let is_resolve_due = lacks_notifications && self.resolved.elapsed() >= reread::PERIOD;
+        if is_elsewhere || is_resolve_due {
             self.anew = Anew::All;
         }
         if self.resolve(&changed) {
@@ -221,7 +221,8 @@ impl Observer {
         }
     }
 
-    /// The files to be watched: those that the baseline has of resources that might run here, and those they need now.
+    /// Returns the files to monitor: those in the baseline for resources that can run here, and their current
+    /// dependencies.
     fn wanted(&self) -> BTreeSet<AbsolutePath> {
         let mut wanted = BTreeSet::new();
         if let Some(present) = &self.job.baseline {
@@ -237,15 +238,15 @@ impl Observer {
         wanted
     }
 
-    /// Looks at all files, and says which are not what they were.
-    fn look_at_files(&mut self, closely: bool) -> BTreeSet<AbsolutePath> {
+    /// Scans all files, and returns those that have changed.
+    fn look_at_files(&mut self, force_reread: bool) -> BTreeSet<AbsolutePath> {
         let wanted = self.wanted();
         self.looker.retain_paths(|path| path == Path::new("/etc/ld.so.cache") || is_in(&wanted, path));
         self.files.retain(|path, _| wanted.contains(path));
-        let reread = if closely { BTreeSet::new() } else { self.due(&wanted) };
+        let reread = if force_reread { BTreeSet::new() } else { self.due(&wanted) };
         let mut changed = BTreeSet::new();
         for path in &wanted {
-            let look = if closely || reread.contains(path) {
+            let look = if force_reread || reread.contains(path) {
                 self.looker.look_closely(path.as_path())
             } else {
                 self.looker.look(path.as_path())
@@ -262,7 +263,7 @@ impl Observer {
         changed
     }
 
-    /// Which files are to be read again at this look, whatever their marks say.
+    /// Returns the files to reread in this scan even if their metadata is unchanged.
     fn due(&mut self, wanted: &BTreeSet<AbsolutePath>) -> BTreeSet<AbsolutePath> {
         let size = |path| self.looker.size(AbsolutePath::as_path(path));
         let files: Vec<(&AbsolutePath, u64)> = wanted.iter().map(|path| (path, size(path))).collect();
@@ -271,19 +272,19 @@ impl Observer {
 
     fn mark(&mut self, wanted: &BTreeSet<AbsolutePath>) {
         let Ok(watch) = &mut self.watch else { return };
-        let folders: BTreeSet<&Path> = self
+        let dirs: BTreeSet<&Path> = self
             .closures
             .values()
             .flat_map(|closure| closure.folders.iter().map(PathBuf::as_path))
             .chain(wanted.iter().filter_map(|path| path.as_path().parent()))
             .chain([Path::new("/etc"), Path::new("/var/lib/dpkg"), Path::new("/var/lib/rpm")])
             .collect();
-        watch.add(folders, wanted.iter().map(AbsolutePath::as_path));
+        watch.add(dirs, wanted.iter().map(AbsolutePath::as_path));
     }
 
-    /// Searches the files of subjects anew; whether any are new.
+    /// Resolves the outdated dependency closures again. Returns whether any closure has changed.
     fn resolve(&mut self, changed: &BTreeSet<AbsolutePath>) -> bool {
-        let anew = std::mem::replace(&mut self.anew, Anew::Nothing);
+        let scope = std::mem::replace(&mut self.anew, Anew::Nothing);
         let before = self.closures.clone();
         self.closures.retain(|name, _| self.job.subjects.contains_key(name));
         let is_touched = |closure: &Closure| {
@@ -296,18 +297,18 @@ impl Observer {
             .keys()
             .filter(|name| match self.closures.get(*name) {
                 None => true,
-                Some(closure) => anew == Anew::All || (anew == Anew::Changed && is_touched(closure)),
+                Some(closure) => scope == Anew::All || (scope == Anew::Changed && is_touched(closure)),
             })
             .collect();
         if todo.is_empty() {
             return before.len() != self.closures.len();
         }
-        if anew == Anew::All {
+        if scope == Anew::All {
             self.resolved = Instant::now();
         }
-        let (ground, images) = (SearchPlaces::of_this_machine(), elf::Images::default());
+        let (search_paths, images) = (SearchPlaces::of_this_machine(), elf::Images::default());
         for name in todo {
-            let closure = file_dependencies::collect_files_with(&ground, &images, &self.job.subjects[name]);
+            let closure = file_dependencies::collect_files_with(&search_paths, &images, &self.job.subjects[name]);
             if self.closures.get(name).is_none_or(|known| **known != closure) {
                 self.closures.insert(name.clone(), Arc::new(closure));
             }
@@ -315,13 +316,13 @@ impl Observer {
         before != self.closures
     }
 
-    /// Finds out the package and symbols of files that are new or changed.
+    /// Looks up the package and symbols of files that are new or changed.
     fn find_out(&mut self, changed: &BTreeSet<AbsolutePath>) {
-        let thoroughly = std::mem::take(&mut self.thoroughly);
+        let describe_all = std::mem::take(&mut self.thoroughly);
         let wanted = self.wanted();
         let baseline = self.job.baseline.clone();
         let validated =
-            |path: &AbsolutePath| baseline.as_ref().and_then(|it| it.baseline.components.get(path));
+            |path: &AbsolutePath| baseline.as_ref().and_then(|verified| verified.baseline.components.get(path));
         for path in changed {
             self.facts.has_changed_file(path.as_path());
         }
@@ -334,14 +335,14 @@ impl Observer {
         };
         let todo: Vec<&AbsolutePath> = wanted
             .iter()
-            .filter(|path| thoroughly || changed.contains(*path) || !self.files.contains_key(*path))
+            .filter(|path| describe_all || changed.contains(*path) || !self.files.contains_key(*path))
             .collect();
         let unknown =
-            todo.iter().filter(|path| thoroughly || !is_validated(&self.looker, path, validated(path)));
+            todo.iter().filter(|path| describe_all || !is_validated(&self.looker, path, validated(path)));
         self.facts.learn(unknown.map(|path| path.as_path()));
         for path in todo {
             let Some(raw) = self.looker.last_seen(path.as_path()) else { continue };
-            let known = validated(path).filter(|_| !thoroughly);
+            let known = validated(path).filter(|_| !describe_all);
             let found = self.facts.found(path, raw, known);
             self.files.insert(path.clone(), found);
         }
@@ -353,27 +354,27 @@ impl Observer {
         let mut processes = Processes::new();
         self.stale.clear();
         self.used.clear();
-        for (resource, folder) in &self.job.cgroups {
+        for (resource, dir) in &self.job.cgroups {
             let Some(subject) = self.job.resources.get(resource) else { continue };
             let Some(closure) = self.closures.get(subject) else { continue };
-            let pids = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
+            let pids = std::fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
             for pid in pids.lines().filter_map(|line| line.parse().ok()) {
                 let loaded = processes.loaded(pid, |path| closure.files.contains_key(path));
                 if !loaded.stale.is_empty() {
                     self.stale.entry(resource.clone()).or_default().extend(loaded.stale);
                 }
-                let is_news = |path: &&PathBuf| {
+                let is_unresolved = |path: &&PathBuf| {
                     let known = closure.files.get(*path);
                     known.is_none_or(|reason| *reason == file_dependencies::Reason::Used)
                         && inventory::is_installed(path)
                 };
-                let used = loaded.files.iter().filter(is_news).filter_map(|it| it.to_str()?.parse().ok());
+                let used = loaded.files.iter().filter(is_unresolved).filter_map(|path| path.to_str()?.parse().ok());
                 self.used.entry(subject.clone()).or_default().extend(used);
             }
         }
     }
 
-    /// The present observation, if it differs from the last.
+    /// Returns the current observation if it differs from the last published one.
     fn observation(&mut self) -> Option<Observation> {
         self.installing |= self.facts.is_installing() || self.facts.has_changed();
         let inventory = self.inventory();
@@ -418,7 +419,7 @@ impl Observer {
         })
     }
 
-    /// A database that somebody is changing may be in pieces for a moment.
+    /// Returns the package database errors, except during an installation, when a database can be inconsistent briefly.
     fn troubles(&self) -> Vec<String> {
         if self.installing { Vec::new() } else { self.facts.troubles.clone() }
     }
@@ -431,22 +432,22 @@ impl Observer {
         let baseline = self.job.baseline.as_ref().map(|present| &present.baseline);
         let of_files = baseline.iter().flat_map(|baseline| baseline.components.values());
         let of_rules =
-            baseline.iter().flat_map(|it| it.order.iter().flat_map(|rule| [&rule.first, &rule.then]));
+            baseline.iter().flat_map(|baseline| baseline.order.iter().flat_map(|rule| [&rule.first, &rule.then]));
         let ruled: BTreeSet<&str> = of_rules.map(String::as_str).collect();
         let mut names: BTreeSet<&str> =
-            of_files.filter_map(|it| it.package.as_ref()).map(|package| package.name.as_str()).collect();
+            of_files.filter_map(|component| component.package.as_ref()).map(|package| package.name.as_str()).collect();
         names.extend(&ruled);
         // Needed only where files are missing.
-        let is_asked = self.files.values().any(|found| *found == PathContent::Missing);
+        let has_missing_files = self.files.values().any(|found| *found == PathContent::Missing);
         Inventory {
             files: self.files.clone(),
             resolutions: self.closures.iter().map(resolution).collect(),
-            packages: if is_asked { self.facts.installed(&names) } else { BTreeMap::new() },
+            packages: if has_missing_files { self.facts.installed(&names) } else { BTreeMap::new() },
             installed: self.facts.unpacked(&ruled),
         }
     }
 
-    /// Waits until it is time to look again.
+    /// Waits until the next scan is due.
     fn wait(&mut self, wake: &OwnedFd) {
         let mut until = self.looked + if self.installing { LOOK_AT_INSTALLATION } else { LOOK };
         loop {
@@ -456,8 +457,8 @@ impl Observer {
                 wait_at_most(wake, left);
                 return;
             };
-            let told = match watch.wait(left, wake) {
-                Ok(told) => told,
+            let events = match watch.wait(left, wake) {
+                Ok(events) => events,
                 Err(error) => {
                     self.watch = Err(error.to_string());
                     return;
@@ -466,16 +467,16 @@ impl Observer {
             if is_woken(wake) {
                 return;
             }
-            for one in told {
-                let after = self.take_event(one);
+            for event in events {
+                let after = self.take_event(event);
                 until = until.min(now + after);
             }
         }
     }
 
-    /// Notes an event of the kernel; returns after how long the files are to be looked at.
-    fn take_event(&mut self, told: WatchEvent) -> Duration {
-        match told {
+    /// Records a kernel event, and returns the delay until the next scan.
+    fn take_event(&mut self, event: WatchEvent) -> Duration {
+        match event {
             WatchEvent::Overflow | WatchEvent::Mounts => {
                 (self.anew, self.closely) = (Anew::All, true);
                 Duration::ZERO
@@ -483,7 +484,7 @@ impl Observer {
             WatchEvent::Change(change) => {
                 let Some(name) = change.name else { return COALESCE };
                 if !self.names.contains(&name) {
-                    // Another name of a file that is looked after, or a file that nobody asked for.
+                    // Either a hard link to a monitored file, or an unrelated file.
                     return COALESCE;
                 }
                 self.changed_names.insert(name.clone());
@@ -504,12 +505,12 @@ fn is_in(wanted: &BTreeSet<AbsolutePath>, path: &Path) -> bool {
 }
 
 fn wait_at_most(wake: &OwnedFd, limit: Duration) {
-    let mut asked = [rustix::event::PollFd::new(wake, rustix::event::PollFlags::IN)];
+    let mut poll_fds = [rustix::event::PollFd::new(wake, rustix::event::PollFlags::IN)];
     let limit = rustix::event::Timespec {
         tv_sec: i64::try_from(limit.as_secs()).unwrap_or(2),
         tv_nsec: i64::from(limit.subsec_nanos()),
     };
-    let _ = rustix::event::poll(&mut asked, Some(&limit));
+    let _ = rustix::event::poll(&mut poll_fds, Some(&limit));
     drain(wake);
 }
 
@@ -517,17 +518,17 @@ fn is_woken(wake: &OwnedFd) -> bool {
     rustix::io::read(wake, &mut [0_u8; 8]).is_ok()
 }
 
-/// A process, in words: its number and what it was called with.
-fn process(number: i32) -> Option<String> {
-    if number <= 0 || u32::try_from(number).ok() == Some(std::process::id()) {
+/// Describes a process by its PID and command line. Returns `None` for this process and for invalid PIDs.
+fn process(pid: i32) -> Option<String> {
+    if pid <= 0 || u32::try_from(pid).ok() == Some(std::process::id()) {
         return None;
     }
-    let words = std::fs::read(format!("/proc/{number}/cmdline")).unwrap_or_default();
-    let text = String::from_utf8_lossy(&words).replace('\0', " ");
+    let cmdline = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let text = String::from_utf8_lossy(&cmdline).replace('\0', " ");
     let text: String = text.trim().chars().filter(|c| !c.is_control()).take(120).collect();
     Some(if text.is_empty() {
-        format!("process {number}, which has ended")
+        format!("process {pid} (exited)")
     } else {
-        format!("process {number} ({text})")
+        format!("process {pid} ({text})")
     })
 }

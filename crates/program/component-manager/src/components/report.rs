@@ -1,4 +1,4 @@
-//! Reports differences of components: as events, and to the database, by which every node plans.
+//! Reports component differences as events, and records them in the cluster database for the planner.
 
 use super::observer::{self, Channels};
 use super::verified::BaselineReader;
@@ -18,25 +18,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Between two looks at whether the database has changed.
+/// The interval between checks for changes to the cluster database.
 const FOLLOW: Duration = Duration::from_millis(200);
 
-/// Between two writes. What breaks one file often breaks several, within moments.
+/// The minimum delay between writes. One cause often changes several files in quick succession.
 const COALESCE: Duration = Duration::from_millis(10);
 
-/// After a write that was refused.
+/// The delay after a rejected write.
 const REFUSED: Duration = Duration::from_secs(5);
 
-/// After so long without a look, the observer is taken to hang at a dead disk.
+/// If the observer has not scanned for this long, it is assumed to be blocked on a failed disk.
 const UNSEEN_MAX: Duration = Duration::from_secs(60);
 
-/// So many findings are in the database, and raised as events at once; their full count is stored in any case.
+/// The maximum number of findings that are stored, or raised as events at once. The total count is always stored.
 const FINDINGS_MAX: usize = 32;
 
-/// A reason is for a line of `status`; all of it is in the event.
+/// A reason must fit a line of `status`. The event has the full text.
 const REASON_CHARS_MAX: usize = 500;
 
-/// Follows the cluster database for ever: derives from it what is to be watched, and runs the observer.
+/// Derives the observer's job from the cluster database, and keeps the observer running. Never returns.
 pub async fn follow_state(node: Node) {
     let stop = Arc::new(AtomicBool::new(false));
     let _stops = StopsWith(stop.clone());
@@ -55,7 +55,7 @@ pub async fn follow_state(node: Node) {
         let (present, problem) = reader.applicable(&state, node.id());
         if problem != refused {
             if let Some(problem) = &problem {
-                let generation = state.baselines.last().and_then(|it| it.baseline().ok());
+                let generation = state.baselines.last().and_then(|signed| signed.baseline().ok());
                 let generation = generation.map_or(0, |baseline| baseline.generation.0);
                 node.log.raise(events::BaselineRefused { generation, problem: problem.clone() });
             }
@@ -73,7 +73,7 @@ pub async fn follow_state(node: Node) {
         });
         let is_needed = !job.subjects.is_empty() || job.scans > 0;
         if thread.as_ref().is_none_or(std::thread::JoinHandle::is_finished) && is_needed {
-            // It ends only by a defect, and is begun anew.
+            // The thread exits only because of a bug, and is then restarted.
             thread = start(&node, stop.clone());
         }
         node.components.followed.send_replace(state.revision);
@@ -81,7 +81,7 @@ pub async fn follow_state(node: Node) {
     }
 }
 
-/// Stops the thread with the task that started it: after a defect the task is started anew, and starts another thread.
+/// Stops the observer thread when its task ends. After a panic, the task is restarted and starts a new thread.
 struct StopsWith(Arc<AtomicBool>);
 
 impl Drop for StopsWith {
@@ -101,16 +101,16 @@ fn start(node: &Node, stop: Arc<AtomicBool>) -> Option<std::thread::JoinHandle<(
     };
     let built = std::thread::Builder::new().name("components".to_owned());
     let started = built.spawn(move || observer::run(&channels, &stop));
-    started.inspect_err(|error| tracing::warn!(%error, "components are not watched")).ok()
+    started.inspect_err(|error| tracing::warn!(%error, "could not start the component observer thread")).ok()
 }
 
-/// The cgroup of each resource, where there are cgroups.
+/// Returns the cgroup of each resource; empty if cgroups are unavailable.
 fn cgroups<'r>(node: &Node, resources: impl Iterator<Item = &'r String>) -> BTreeMap<String, PathBuf> {
-    let Some(folder) = node.resources_cgroup() else { return BTreeMap::new() };
-    resources.map(|path| (path.clone(), folder.join(path.replacen('/', "+", 1)))).collect()
+    let Some(dir) = node.resources_cgroup() else { return BTreeMap::new() };
+    resources.map(|path| (path.clone(), dir.join(path.replacen('/', "+", 1)))).collect()
 }
 
-/// Reports what the observer finds, for ever.
+/// Reports the observer's findings. Never returns.
 pub async fn report_changes(node: Node) {
     let mut changes = node.components.observation.subscribe();
     let mut reported = Reported::default();
@@ -123,33 +123,33 @@ pub async fn report_changes(node: Node) {
         let state = node.state();
         let Some((id, record)) = node.id().and_then(|id| Some((id, state.nodes.get(&id)?))) else { continue };
         spare::report(&node, &state, &mut reported.without_spare);
-        let Some(known) = node.components.observation() else { continue };
-        reported.raise_differences(&node, record, &known);
-        reported.raise_expired(&node, &known);
+        let Some(observation) = node.components.observation() else { continue };
+        reported.raise_differences(&node, record, &observation);
+        reported.raise_expired(&node, &observation);
         if !node.can_write() {
             continue;
         }
-        let readiness = readiness(&node, record, &known);
+        let readiness = readiness(&node, record, &observation);
         if record.readiness == readiness {
-            // Only then, because readiness is more urgent.
-            if let Err(problem) = uses::record_observed(&node, &known).await {
-                tracing::warn!(%problem, "files that resources use could not be recorded");
+            // Used files are recorded only when readiness is up to date, because readiness is more urgent.
+            if let Err(problem) = uses::record_observed(&node, &observation).await {
+                tracing::warn!(%problem, "could not record the files that resources use");
                 sleep(REFUSED).await;
             }
             continue;
         }
-        let took_part = record.readiness.maintenance && !readiness.maintenance;
+        let leaves_maintenance = record.readiness.maintenance && !readiness.maintenance;
         let command = Command::ReportReadiness { node: id, readiness };
         match node.write(Actor::Node(node.name().clone()), command).await {
             Ok(_) => {
-                if took_part {
-                    let generation = known.generation();
+                if leaves_maintenance {
+                    let generation = observation.generation();
                     node.log.raise(events::NodeMatchesBaseline { node: node.name().clone(), generation });
                 }
                 sleep(COALESCE).await;
             }
             Err(problem) => {
-                tracing::warn!(%problem, "the readiness of this node could not be recorded");
+                tracing::warn!(%problem, "could not record the readiness of this node");
                 sleep(REFUSED).await;
             }
         }
@@ -163,21 +163,21 @@ impl Observation {
 }
 
 /// The readiness of this node, as it is stored in the database.
-fn readiness(node: &Node, record: &NodeRecord, known: &Observation) -> ReadinessRecord {
-    let Some(judgement) = &known.judgement else {
-        // Without a baseline nothing is known to be wrong. A node that joined waits until it could look.
+fn readiness(node: &Node, record: &NodeRecord, observation: &Observation) -> ReadinessRecord {
+    let Some(judgement) = &observation.judgement else {
+        // Without a baseline there are no findings. A newly joined node stays in maintenance until it has compared.
         return ReadinessRecord { maintenance: record.readiness.maintenance, ..ReadinessRecord::default() };
     };
-    let generation = known.generation();
+    let generation = observation.generation();
     let findings = judgement.findings.iter().take(FINDINGS_MAX).map(|finding| finding.record(generation));
     let mut resources = judgement.resources.clone();
-    let unseen = node.components.looked.lock().map_or(Duration::ZERO, |looked| looked.elapsed());
-    if unseen > UNSEEN_MAX {
-        // Minutes, so that it is not written anew each second.
-        let minutes = unseen.as_secs() / 60;
+    let since_scan = node.components.looked.lock().map_or(Duration::ZERO, |looked| looked.elapsed());
+    if since_scan > UNSEEN_MAX {
+        // Whole minutes, so that the record is not rewritten every second.
+        let minutes = since_scan.as_secs() / 60;
         let reason =
-            format!("its components were not looked at for {minutes} minutes: a disk does not answer");
-        for resource in known.job.resources.keys() {
+            format!("components have not been scanned for {minutes} minutes because a disk does not respond");
+        for resource in observation.job.resources.keys() {
             let lowered = ReadinessVerdict { degree: ReadinessDegree::Lowered, reason: reason.clone() };
             resources.entry(resource.clone()).or_insert(lowered);
         }
@@ -188,7 +188,7 @@ fn readiness(node: &Node, record: &NodeRecord, known: &Observation) -> Readiness
         }
     }
     ReadinessRecord {
-        generation: known.job.baseline.as_ref().map(|present| present.baseline.generation),
+        generation: observation.job.baseline.as_ref().map(|present| present.baseline.generation),
         root: Some(judgement.root),
         findings: findings.collect(),
         count: judgement.findings.len() as u64,
@@ -197,10 +197,10 @@ fn readiness(node: &Node, record: &NodeRecord, known: &Observation) -> Readiness
     }
 }
 
-/// What was reported already.
+/// The conditions that have already been reported.
 #[derive(Default)]
 struct Reported {
-    /// By file and kind of difference, in which generation.
+    /// The reported findings, by file and class of difference.
     findings: Option<BTreeSet<(String, String)>>,
     stale: BTreeSet<(String, Stale)>,
     troubles: BTreeSet<String>,
@@ -212,27 +212,27 @@ struct Reported {
 }
 
 impl Reported {
-    /// Raises events for new differences. Those that an earlier start of this daemon has reported are in the database.
-    fn raise_differences(&mut self, node: &Node, record: &NodeRecord, known: &Observation) {
-        if let Some(problem) = known.unwatched.clone().filter(|_| !self.unwatched) {
+    /// Raises events for new differences. Those reported by an earlier incarnation are read from the cluster database.
+    fn raise_differences(&mut self, node: &Node, record: &NodeRecord, observation: &Observation) {
+        if let Some(problem) = observation.unwatched.clone().filter(|_| !self.unwatched) {
             self.unwatched = true;
             node.log.raise(events::ComponentsUnwatched { problem });
         }
-        for problem in known.troubles.iter().filter(|it| !self.troubles.contains(*it)) {
+        for problem in observation.troubles.iter().filter(|error| !self.troubles.contains(*error)) {
             node.log.raise(events::PackagesUnreadable { problem: problem.clone() });
         }
-        self.troubles = known.troubles.iter().cloned().collect();
-        self.raise_stale(node, known);
-        let Some(judgement) = &known.judgement else { return };
-        let generation = known.generation();
+        self.troubles = observation.troubles.iter().cloned().collect();
+        self.raise_stale(node, observation);
+        let Some(judgement) = &observation.judgement else { return };
+        let generation = observation.generation();
         let before = self.findings.take().unwrap_or_else(|| {
-            record.readiness.findings.iter().map(|it| (it.what.clone(), it.class.clone())).collect()
+            record.readiness.findings.iter().map(|stored| (stored.what.clone(), stored.class.clone())).collect()
         });
         let key = |finding: &Finding| (finding.what.clone(), finding.class.to_string());
         let now: BTreeSet<(String, String)> = judgement.findings.iter().map(key).collect();
-        let new: Vec<&Finding> = judgement.findings.iter().filter(|it| !before.contains(&key(it))).collect();
+        let new: Vec<&Finding> = judgement.findings.iter().filter(|finding| !before.contains(&key(finding))).collect();
         for finding in new.iter().take(FINDINGS_MAX) {
-            let changer = known.changers.get(&finding.what).cloned();
+            let changer = observation.changers.get(&finding.what).cloned();
             node.log.raise(event(finding, generation, changer));
         }
         let gone: BTreeSet<&String> = before.iter().map(|(what, _)| what).collect();
@@ -248,11 +248,11 @@ impl Reported {
         }
     }
 
-    fn raise_stale(&mut self, node: &Node, known: &Observation) {
+    fn raise_stale(&mut self, node: &Node, observation: &Observation) {
         let each = |(resource, all): (&String, &BTreeSet<Stale>)| {
-            all.iter().map(|one| (resource.clone(), one.clone())).collect::<Vec<_>>()
+            all.iter().map(|stale| (resource.clone(), stale.clone())).collect::<Vec<_>>()
         };
-        let now: BTreeSet<(String, Stale)> = known.stale.iter().flat_map(each).collect();
+        let now: BTreeSet<(String, Stale)> = observation.stale.iter().flat_map(each).collect();
         let mut new: BTreeMap<String, (BTreeSet<String>, BTreeSet<String>)> = BTreeMap::new();
         for (resource, stale) in now.difference(&self.stale) {
             let entry = new.entry(stale.path.display().to_string()).or_default();
@@ -267,15 +267,15 @@ impl Reported {
     }
 
     /// Raises an event for each exception that has expired.
-    fn raise_expired(&mut self, node: &Node, known: &Observation) {
+    fn raise_expired(&mut self, node: &Node, observation: &Observation) {
         if self.looked.is_some_and(|looked| looked.elapsed() < Duration::from_secs(1)) {
             return;
         }
         self.looked = Some(Instant::now());
-        let Some(present) = &known.job.baseline else { return };
+        let Some(present) = &observation.job.baseline else { return };
         for what in expired_exceptions(&present.baseline, clock::wall()) {
             if self.expired.insert(what.clone()) {
-                node.log.raise(events::LoweringExpired { generation: known.generation(), what });
+                node.log.raise(events::LoweringExpired { generation: observation.generation(), what });
             }
         }
     }
@@ -286,10 +286,10 @@ pub(super) fn expired_exceptions(baseline: &model::stored::Baseline, now: model:
     let mut expired: Vec<String> = Vec::new();
     if baseline.expires.is_some_and(|expires| now >= expires) {
         let reason = baseline.reason.as_deref().unwrap_or("no reason was given");
-        expired.push(format!("the lowering itself ({reason})"));
+        expired.push(format!("the lowering of the baseline ({reason})"));
     }
-    let over = baseline.waivers.iter().filter(|waiver| now >= waiver.until);
-    expired.extend(over.map(|waiver| format!("{} ({})", waiver.path, waiver.reason)));
+    let waivers = baseline.waivers.iter().filter(|waiver| now >= waiver.until);
+    expired.extend(waivers.map(|waiver| format!("{} ({})", waiver.path, waiver.reason)));
     expired
 }
 

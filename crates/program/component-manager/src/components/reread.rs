@@ -1,32 +1,32 @@
-//! Files are read again even if the kernel has reported no change: all in turn, at a pace that costs little.
+//! Schedules the rereading of files for which the kernel has reported no change: round robin, and rate-limited.
 
 use model::AbsolutePath;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Within so long everything is read again.
+/// The period within which all files are reread.
 pub(super) const PERIOD: Duration = Duration::from_secs(30);
 
-/// And not more than this in that time: 64 MiB are read and hashed in some 40 ms. A single file that is larger is
-/// read at the same pace besides, so that it holds up no other: 10 GiB every eighty minutes.
+/// The read budget per period: reading and hashing 64 MiB takes about 40 ms. Files larger than this have a separate
+/// budget of the same size, so that they do not delay the others: 10 GiB take 80 minutes.
 const BYTES: u64 = 64 << 20;
 
-/// Where it is.
+/// The position in the round robin.
 #[derive(Debug, Default)]
 pub(super) struct Reread {
     next: Option<AbsolutePath>,
     next_large: Option<AbsolutePath>,
-    /// The bytes that were read of large files beyond the present pace.
+    /// The bytes of large files that were read in excess of the budget so far.
     debt: u64,
 }
 
 impl Reread {
-    /// The files to be read at this look, of which there are `looks` in a period; each file comes with its size in bytes.
-    pub(super) fn due(&mut self, files: &[(&AbsolutePath, u64)], looks: u64) -> BTreeSet<AbsolutePath> {
-        let looks = looks.max(1);
+    /// Returns the files to read in this scan. `files` has sizes in bytes; `scans` is the number of scans per period.
+    pub(super) fn due(&mut self, files: &[(&AbsolutePath, u64)], scans: u64) -> BTreeSet<AbsolutePath> {
+        let scans = scans.max(1);
         let is_small = |file: &&(&AbsolutePath, u64)| file.1 <= BYTES;
         let total: u64 = files.iter().filter(is_small).map(|(_, size)| size).sum();
-        let bytes = (total / looks + 1).min(BYTES / looks);
+        let bytes = (total / scans + 1).min(BYTES / scans);
         let begin = self.next.take();
         let mut due = BTreeSet::new();
         let mut sum = 0;
@@ -41,14 +41,14 @@ impl Reread {
             sum += size;
             due.insert((*path).clone());
         }
-        self.debt = self.debt.saturating_sub(BYTES / looks);
+        self.debt = self.debt.saturating_sub(BYTES / scans);
         if self.debt == 0 {
             due.extend(self.large(files));
         }
         due
     }
 
-    /// The next large file.
+    /// Selects the next large file, and charges its size to the budget.
     fn large(&mut self, files: &[(&AbsolutePath, u64)]) -> Option<AbsolutePath> {
         let large = || files.iter().filter(|file| file.1 > BYTES);
         let after = self.next_large.take();
@@ -72,9 +72,9 @@ mod tests {
     #[test]
     fn everything_is_read_again_within_a_period_and_a_large_file_holds_up_nothing() {
         let (small, large): (Vec<_>, Vec<_>) =
-            ((0..100).map(|it| path(&format!("small{it}"))).collect(), vec![path("large1"), path("large2")]);
+            ((0..100).map(|index| path(&format!("small{index}"))).collect(), vec![path("large1"), path("large2")]);
         let files: Vec<(&AbsolutePath, u64)> =
-            large.iter().map(|it| (it, 1 << 30)).chain(small.iter().map(|it| (it, 1 << 18))).collect();
+            large.iter().map(|file| (file, 1 << 30)).chain(small.iter().map(|file| (file, 1 << 18))).collect();
         let mut files = files;
         files.sort();
         let mut reread = Reread::default();
@@ -84,12 +84,12 @@ mod tests {
             for _ in 0..16 {
                 let due = reread.due(&files, 15);
                 count_of_large
-                    .extend(due.iter().filter(|it| large.contains(it)).map(|it| (period, it.clone())));
+                    .extend(due.iter().filter(|file| large.contains(file)).map(|file| (period, file.clone())));
                 seen.extend(due);
             }
-            assert!(small.iter().all(|it| seen.contains(it)), "in period {period}");
+            assert!(small.iter().all(|file| seen.contains(file)), "in period {period}");
         }
-        // 1 GiB is sixteen times what is read in a period.
+        // 1 GiB is 16 times the budget of one period.
         let expected = [(0, path("large1")), (15, path("large2")), (30, path("large1"))];
         assert_eq!(count_of_large, expected);
     }

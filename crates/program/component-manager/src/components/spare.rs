@@ -1,5 +1,5 @@
-//! Groups for which no other node is ready: after one more failure they would run where they were never validated, or
-//! not at all. They are reported before that failure.
+//! Finds groups that no other node is ready to take over. After one more failure, such a group would run on a node that
+//! does not match the baseline, or not at all, so it is reported in advance.
 
 use crate::Node;
 use events::NobodyElseReady;
@@ -7,14 +7,14 @@ use model::desired::{GroupSpec, WhenNoneReady};
 use model::stored::{ClusterState, NodeRecord, ReadinessDegree};
 use std::collections::BTreeSet;
 
-/// A group without a spare node, and why.
+/// A group that has no spare node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupWithoutSpare {
-    /// Its name.
+    /// The group name.
     pub group: String,
-    /// Where it is.
+    /// The current owners, separated by commas.
     pub owners: String,
-    /// The other nodes that may own it, and are not ready.
+    /// The other possible owners, none of which is ready.
     pub others: String,
     /// The outcome for the group if its owner is lost.
     pub outcome: &'static str,
@@ -36,7 +36,7 @@ fn without_spare(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithout
     let holds = |id| record.is_some_and(|record| record.copies.contains_key(id));
     let (owners, others): (Vec<_>, Vec<_>) =
         state.nodes.iter().filter(|(_, node)| may_own(node)).partition(|(id, _)| holds(*id));
-    // Missing files of plug-ins have events of their own; this one is about the baseline.
+    // Missing plug-in files have their own events. This event concerns only the baseline.
     let differs = others.iter().any(|(_, node)| lacks(group, node));
     let ready = |node: &NodeRecord| !lacks(group, node) && !cannot(group, node);
     if !differs || others.iter().any(|(_, node)| ready(node)) {
@@ -50,27 +50,27 @@ fn without_spare(state: &ClusterState, group: &GroupSpec) -> Option<GroupWithout
         owners: if owners.is_empty() { "no node".to_owned() } else { names(&owners) },
         others: names(&others),
         outcome: match state.spec.when_none_ready {
-            WhenNoneReady::BestEffort => "it is tried where least is wrong",
-            WhenNoneReady::Stay => "it stays offline (`when_none_ready`)",
+            WhenNoneReady::BestEffort => "the group is started on the node with the least severe differences",
+            WhenNoneReady::Stay => "the group stays offline (`when_none_ready`)",
         },
     })
 }
 
-/// Whether what a node has of it is not what was validated.
+/// Whether the node is in maintenance, or a component of the group differs enough to make the node not ready.
 fn lacks(group: &GroupSpec, node: &NodeRecord) -> bool {
     let verdict = |path: String| node.readiness.resources.get(&path);
-    let mut paths = group.resources.iter().map(|it| format!("{}/{}", group.name, it.name));
+    let mut paths = group.resources.iter().map(|resource| format!("{}/{}", group.name, resource.name));
     node.readiness.maintenance
-        || paths.any(|path| verdict(path).is_some_and(|it| it.degree > ReadinessDegree::Lowered))
+        || paths.any(|path| verdict(path).is_some_and(|found| found.degree > ReadinessDegree::Lowered))
 }
 
-/// Whether a type that it needs cannot be used on a node.
+/// Whether a resource type of the group is unusable on the node.
 fn cannot(group: &GroupSpec, node: &NodeRecord) -> bool {
     group.resources.iter().any(|resource| matches!(node.types.get(&resource.kind), Some(Some(_))))
 }
 
-/// Raises an event for each new one. Only the leader does; the next leader does so once more, since nobody knows whether
-/// the one before came to it.
+/// Raises an event for each group that has newly lost its spare. Only the leader reports. A new leader reports again,
+/// because it cannot know whether its predecessor did.
 pub(super) fn report(node: &Node, state: &ClusterState, reported: &mut BTreeSet<String>) {
     if !node.leads() {
         reported.clear();
@@ -87,5 +87,5 @@ pub(super) fn report(node: &Node, state: &ClusterState, reported: &mut BTreeSet<
             });
         }
     }
-    *reported = now.into_iter().map(|it| it.group).collect();
+    *reported = now.into_iter().map(|entry| entry.group).collect();
 }

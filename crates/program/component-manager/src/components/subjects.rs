@@ -1,7 +1,7 @@
-//! The subject of each resource, which names the files it needs: by its type, and by its parameters where these name a program.
+//! Determines the subject of each resource: the name of the set of files that it depends on.
 //!
-//! Resources of one type mostly need the same files, so they share a subject, named after the type. A program or unit
-//! that a resource names itself makes a subject of its own.
+//! Resources of one type usually depend on the same files, so they share a subject that is named after the type. A
+//! resource whose parameters name a program or a unit gets a separate subject.
 
 use file_dependencies::Root;
 use model::desired::{ClusterSpec, ResourceSpec, Value};
@@ -9,10 +9,10 @@ use model::{NodeName, TypeName};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Parameters of agents that name a program, by a part of their names.
+/// An agent parameter is assumed to name a program if its name contains one of these strings.
 const PROGRAMS: [&str; 5] = ["bin", "exec", "command", "program", "cmd"];
 
-/// The resources that might run on a node with their subjects, and where the search for the files of each begins.
+/// The subject of each resource that can run on a node, and the roots of each subject's dependency search.
 pub(super) struct Subjects {
     pub(super) resources: BTreeMap<String, String>,
     pub(super) roots: BTreeMap<String, Vec<Root>>,
@@ -34,7 +34,7 @@ pub(super) fn subjects_of_node(spec: &ClusterSpec, node: &NodeName, plugin_host:
     subjects
 }
 
-/// The subject of a resource; none, if it needs nothing but the daemon.
+/// Returns the subject of a resource and its roots; `None` if the resource depends only on the daemon.
 fn subject(spec: &ClusterSpec, resource: &ResourceSpec, plugin_host: &Path) -> Option<(String, Vec<Root>)> {
     let kind: &TypeName = &resource.kind;
     if let Some(library) = spec.library(kind) {
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn resources_of_a_type_share_what_they_stand_on_and_those_that_name_a_program_do_not() {
         let found = subjects_of_node(&spec(), &"n1".parse().unwrap(), Path::new("/opt/host"));
-        let said: Vec<String> =
+        let actual: Vec<String> =
             found.resources.iter().map(|(name, subject)| format!("{name}: {subject}")).collect();
         let expected = [
             "g/a: ocf:heartbeat:IPaddr2",
@@ -124,7 +124,7 @@ mod tests {
             "g/e: systemd:cron.service",
             "g/g: plug-in /opt/libtape.so",
         ];
-        assert_eq!(said, expected, "an address needs nothing but the daemon");
+        assert_eq!(actual, expected, "an IP address depends only on the daemon");
         assert_eq!(found.roots.len(), 5);
     }
 

@@ -1,7 +1,7 @@
-//! Files that resources were seen to use, and that no reading of programs and scripts finds.
+//! Records files that resources use at run time and that static analysis of programs and scripts does not find.
 //!
-//! A server loads modules while it runs, and a script makes up names. A file that was seen on one node is watched on
-//! all: it is in the database, and becomes a part of baselines.
+//! Servers load modules at run time, and scripts construct file names. A file observed on one node is monitored on all
+//! nodes: it is recorded in the cluster database and becomes part of later baselines.
 
 use super::Observation;
 use crate::{Node, RequestError, WriteError};
@@ -10,10 +10,10 @@ use model::AbsolutePath;
 use model::stored::{Actor, Baseline, ClusterState, Command};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// So many files of one kind of resource are kept (the database's bound).
+/// The maximum number of recorded files per subject, which is the limit of the cluster database.
 const USES_MAX: usize = 1_024;
 
-/// Adds the recorded files to the search for those of each subject.
+/// Adds the recorded files to the search roots of each subject.
 pub(super) fn add_recorded_files(subjects: &mut BTreeMap<String, Vec<Root>>, state: &ClusterState) {
     for (name, roots) in subjects {
         let known = state.uses.get(name).into_iter().flat_map(|files| files.iter());
@@ -24,7 +24,7 @@ pub(super) fn add_recorded_files(subjects: &mut BTreeMap<String, Vec<Root>>, sta
 /// The subject of a resource of this type with these parameters.
 ///
 /// # Errors
-/// It is no resource, or needs no files.
+/// The resource is invalid, or depends on no files.
 fn subject_name(
     kind: &str,
     parameters: &serde_json::Map<String, serde_json::Value>,
@@ -36,13 +36,13 @@ fn subject_name(
     let spec = serde_json::from_value(group).map_err(|error| error.to_string())?;
     let node = "any".parse().map_err(|error: model::names::InvalidName| error.to_string())?;
     let found = super::subjects::subjects_of_node(&spec, &node, std::path::Path::new("/"));
-    found.resources.into_values().next().ok_or_else(|| format!("a {kind} stands on no files of its own"))
+    found.resources.into_values().next().ok_or_else(|| format!("type {kind} has no file dependencies"))
 }
 
 /// Records the files that the observer saw in use.
 ///
 /// # Errors
-/// They cannot be written now.
+/// The cluster database cannot be written.
 pub(super) async fn record_observed(node: &Node, seen: &Observation) -> Result<(), WriteError> {
     for (subject, files) in &seen.used {
         record(node, Actor::Node(node.name().clone()), subject, files.clone()).await?;
@@ -50,11 +50,11 @@ pub(super) async fn record_observed(node: &Node, seen: &Observation) -> Result<(
     Ok(())
 }
 
-/// Adds files that a resource of this type was seen to use, as far as reading does not find them. Returns its subject, and
-/// how many there were.
+/// Records files that a resource of this type was observed to use, except those that are already known dependencies.
+/// Returns the subject and the number of new files.
 ///
 /// # Errors
-/// The resource or a path is malformed, no resource of the cluster has that subject, or nothing can be written now.
+/// The resource or a path is invalid, no resource has that subject, or the cluster database cannot be written.
 pub async fn add_used_files(
     node: &Node,
     actor: Actor,
@@ -65,17 +65,17 @@ pub async fn add_used_files(
     let subject = subject_name(kind, parameters).map_err(RequestError::Invalid)?;
     let known = node.components.observation();
     let closure = known.as_ref().and_then(|known| known.closures.get(&subject)).ok_or_else(|| {
-        let text = format!("no resource of this cluster stands on what `{subject}` stands on");
+        let text = format!("no resource in this cluster has the same dependencies as `{subject}`");
         RequestError::NotFound { text, next: "steadfast apply -f FILE".to_owned() }
     })?;
     let read = |path: &String| {
         path.parse::<AbsolutePath>().map_err(|error| RequestError::Invalid(error.to_string()))
     };
     let files = files.iter().map(read).collect::<Result<BTreeSet<_>, _>>()?;
-    let is_news = |path: &AbsolutePath| {
+    let is_new = |path: &AbsolutePath| {
         inventory::is_installed(path.as_path()) && !closure.files.contains_key(path.as_path())
     };
-    let new: BTreeSet<AbsolutePath> = files.into_iter().filter(is_news).collect();
+    let new: BTreeSet<AbsolutePath> = files.into_iter().filter(is_new).collect();
     let count = new.len();
     record(node, actor, &subject, new).await?;
     Ok((subject, count))
@@ -84,7 +84,7 @@ pub async fn add_used_files(
 /// Adds files to those that a subject is recorded to use.
 ///
 /// # Errors
-/// It cannot be written now.
+/// The cluster database cannot be written.
 async fn record(
     node: &Node,
     actor: Actor,
@@ -97,7 +97,7 @@ async fn record(
     let count = all.len();
     all.extend(files);
     if all.len() > USES_MAX {
-        // Only former versions had these files.
+        // Drop files that existed only in earlier versions.
         all.retain(|path| path.as_path().exists());
         all = all.into_iter().take(USES_MAX).collect();
     }
@@ -110,14 +110,14 @@ async fn record(
 /// Removes the recorded files that a new baseline does not have.
 pub async fn forget_missing(node: &Node, actor: &Actor, baseline: &Baseline) {
     for (subject, files) in node.state().uses.clone() {
-        let there = |path: &&AbsolutePath| baseline.components.contains_key(*path);
-        let left: BTreeSet<AbsolutePath> = files.iter().filter(there).cloned().collect();
+        let is_in_baseline = |path: &&AbsolutePath| baseline.components.contains_key(*path);
+        let left: BTreeSet<AbsolutePath> = files.iter().filter(is_in_baseline).cloned().collect();
         if left.len() == files.len() {
             continue;
         }
         if let Err(error) = node.write(actor.clone(), Command::RecordUse { subject, files: left }).await {
-            // It is looked for in vain until the next baseline.
-            tracing::debug!(%error, "files that are not there any more stay recorded");
+            // Harmless: the files are searched for unnecessarily until the next baseline.
+            tracing::debug!(%error, "could not remove the records of files that no longer exist");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The notes that the guard of package managers leaves, on their way into the event log.
+//! Forwards the notes that the package manager guard writes to the event log.
 
 use model::stored::{GuardDeed, GuardNote, PackageVersion};
 use node_data::EventLog;
@@ -7,26 +7,26 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-/// The notes of a node.
+/// Forwards the guard notes of one node.
 pub(super) struct Notes {
     folder: Folder,
-    /// Those whose event is on its way, or on disk while they cannot be removed.
+    /// Notes whose event has been raised, but is not durable yet or whose file could not be removed.
     raised: BTreeSet<PathBuf>,
 }
 
 impl Notes {
-    pub(super) fn new(folder: Folder) -> Self {
-        Self { folder, raised: BTreeSet::new() }
+    pub(super) fn new(dir: Folder) -> Self {
+        Self { folder: dir, raised: BTreeSet::new() }
     }
 
-    /// Raises an event for each new note. A note is removed when its event is on disk, and not before: a daemon that
-    /// dies in between raises it again, and a refusal that nobody hears of would be the worse of the two.
+    /// Raises an event for each new note. A note is removed only after its event is on disk. If the daemon crashes in
+    /// between, the event is raised again: a duplicate is better than a blocked installation that is never reported.
     ///
-    /// `written` is polled after the events were raised, and says whether they are on disk. Returns whether no note is
-    /// left.
+    /// `written` is polled after the events have been raised, and returns whether they are on disk. The function
+    /// returns whether all notes have been removed.
     pub(super) async fn pass_on(&mut self, log: &EventLog, written: impl Future<Output = bool>) -> bool {
-        let folder = self.folder.clone();
-        let notes = scheduling::run_ordinary(move || folder.notes()).await.unwrap_or_default();
+        let dir = self.folder.clone();
+        let notes = scheduling::run_ordinary(move || dir.notes()).await.unwrap_or_default();
         for (path, note) in notes {
             if self.raised.insert(path) {
                 raise(log, &note);
@@ -40,7 +40,7 @@ impl Notes {
         }
         self.raised.retain(|path| match std::fs::remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                tracing::warn!(%error, path = %path.display(), "a note of the guard stays");
+                tracing::warn!(%error, path = %path.display(), "could not remove a guard note");
                 true
             }
             _ => false,
@@ -72,8 +72,8 @@ fn raise(log: &EventLog, note: &GuardNote) {
 }
 
 fn package_list(packages: &[PackageVersion]) -> String {
-    let one = |package: &PackageVersion| format!("{} {}", package.name, package.version);
-    packages.iter().map(one).collect::<Vec<_>>().join(", ")
+    let describe = |package: &PackageVersion| format!("{} {}", package.name, package.version);
+    packages.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -85,22 +85,22 @@ mod tests {
     async fn a_note_stays_until_its_event_is_on_disk_and_is_raised_once() {
         let dir = tempfile::tempdir().unwrap();
         let log = EventLog::open(&dir.path().join("events.redb"), NodeName::new("n1").unwrap()).unwrap();
-        let folder = Folder::in_data_dir(dir.path());
-        folder
+        let guard_dir = Folder::in_data_dir(dir.path());
+        guard_dir
             .note(&GuardNote {
                 at: Timestamp::from_unix_ms(5),
                 installer: "dpkg".to_owned(),
                 what: GuardDeed::Refused { packages: Vec::new(), reasons: vec!["older".to_owned()] },
             })
             .unwrap();
-        let mut notes = Notes::new(folder.clone());
+        let mut notes = Notes::new(guard_dir.clone());
 
         assert!(!notes.pass_on(&log, async { false }).await, "the disk cannot be written");
-        assert_eq!(folder.notes().len(), 1, "its event may still be lost");
+        assert_eq!(guard_dir.notes().len(), 1, "its event may still be lost");
 
         assert!(notes.pass_on(&log, log.flush()).await);
-        assert_eq!(folder.notes().len(), 0);
-        let told = log.query(0, 100, |event| event.name == "INSTALLATION_REFUSED").unwrap();
-        assert_eq!(told.len(), 1);
+        assert_eq!(guard_dir.notes().len(), 0);
+        let logged = log.query(0, 100, |event| event.name == "INSTALLATION_REFUSED").unwrap();
+        assert_eq!(logged.len(), 1);
     }
 }

@@ -1,4 +1,4 @@
-//! Rollouts are begun here, on the node that was asked.
+//! Starts a rollout on the node that received the request.
 
 use crate::{Node, RequestError, peer_requests};
 use api::{RolloutNode, RolloutRequest, RolloutStarted};
@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So long a node may take to describe its activity.
+/// The time that a node has to report its activity.
 const ACTIVITY_MAX: Duration = Duration::from_secs(1);
 
-/// Begins a rollout to that target, or to the present baseline.
+/// Starts a rollout to `target`, or to the current baseline if it is `None`.
 ///
 /// # Errors
-/// There is no such node, nothing was validated, or a rollout is under way.
+/// A named node does not exist, no baseline has been captured, or another rollout is in progress.
 pub async fn begin(
     node: &Node,
     actor: Actor,
@@ -27,7 +27,7 @@ pub async fn begin(
 ) -> Result<RolloutStarted, RequestError> {
     let state = node.state();
     if state.baselines.is_empty() {
-        let text = "nothing was validated yet, so nobody knows what would be right";
+        let text = "cannot start a rollout because no baseline has been captured";
         return Err(RequestError::conflict(text).next("steadfast baseline capture"));
     }
     let (chosen, down) = choose_nodes(node, &state, &request.nodes, target.is_some())?;
@@ -38,31 +38,31 @@ pub async fn begin(
         Some(RolloutNode { name, state, differ: differ(record) })
     };
     let nodes: Vec<RolloutNode> = order.iter().filter_map(planned).collect();
-    let left_out = match down.is_empty() {
+    let skipped = match down.is_empty() {
         true => String::new(),
-        false => format!("; left out, because down: {}", down.join(", ")),
+        false => format!("; skipped because they are down: {}", down.join(", ")),
     };
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     if nodes.is_empty() {
-        let text = format!("nothing is to be put right: no node differs in what it needs{left_out}");
+        let text = format!("nothing to repair: no node differs in the components that it needs{skipped}");
         return Ok(RolloutStarted { id: None, nodes, text });
     }
     if request.dry_run {
-        let text = format!("{purpose}: {}, one after the other{left_out}", names.join(", "));
+        let text = format!("{purpose}: {}, one node at a time{skipped}", names.join(", "));
         return Ok(RolloutStarted { id: None, nodes, text });
     }
-    let text = format!("{purpose} was begun: {}, one after the other{left_out}", names.join(", "));
+    let text = format!("{purpose} started: {}, one node at a time{skipped}", names.join(", "));
     let command = Command::StartRollout { purpose, target, order, soak_s: request.soak_s };
     let revision = node.write(actor, command).await?;
-    // This node may learn of it a moment later than its leader, and the client looks here.
+    // This node may apply the change later than the leader, and the client polls this node.
     node.catch_up(revision).await;
     let id = node.state().rollout.as_ref().map(|rollout| rollout.id.0);
     Ok(RolloutStarted { id, nodes, text })
 }
 
-/// The nodes of a rollout, each with whether it is in maintenance, and how many groups it owns; and the names of those that
-/// are left out because they are down.
-#[allow(clippy::type_complexity, reason = "what `baselines::rollout::order` takes, and names")]
+/// Selects the nodes of a rollout. Returns, for each node, whether it is in maintenance and how many groups it owns;
+/// and the names of the nodes that are skipped because they are down.
+#[allow(clippy::type_complexity, reason = "the argument type of `baselines::rollout::order`, plus names")]
 fn choose_nodes(
     node: &Node,
     state: &ClusterState,
@@ -80,9 +80,9 @@ fn choose_nodes(
     }
     let mut down = Vec::new();
     if chosen.is_empty() {
-        let needs_it = state.nodes.iter().filter(|(_, record)| is_for_all || is_wrong(record));
-        for (id, record) in needs_it {
-            // A rollout waits for its nodes. Who is down gets what it lacks when it is back.
+        let candidates = state.nodes.iter().filter(|(_, record)| is_for_all || is_wrong(record));
+        for (id, record) in candidates {
+            // A rollout waits for each of its nodes. A node that is down gets the missing files when it returns.
             match node.is_up(*id) || is_for_all {
                 true => drop(chosen.insert(*id, (false, 0))),
                 false => down.push(record.name.to_string()),
@@ -96,21 +96,22 @@ fn choose_nodes(
     Ok((chosen, down))
 }
 
-/// The number of components in which a node differs, where it does.
+/// Returns the number of components that differ from the baseline on a node; `None` if none do.
 fn differ(record: &NodeRecord) -> Option<u64> {
     record.readiness.generation.map(|_| record.readiness.count).filter(|count| *count > 0)
 }
 
-/// Whether a difference of components keeps a resource from a node.
+/// Whether a component difference prevents a resource from running on the node.
 fn is_wrong(record: &NodeRecord) -> bool {
     let verdicts = record.readiness.resources.values();
-    record.readiness.maintenance || verdicts.into_iter().any(|it| it.degree > ReadinessDegree::Lowered)
+    record.readiness.maintenance || verdicts.into_iter().any(|verdict| verdict.degree > ReadinessDegree::Lowered)
 }
 
-/// The present activity of a rollout: of the node whose turn it is, or of the leader, which watches that node afterwards.
+/// Returns the current activity of a rollout, as reported by the node whose turn it is or, while that node soaks, by
+/// the leader.
 pub async fn node_progress(node: &Node, rollout: &RolloutRecord) -> Option<String> {
     let works = rollout.turn.as_ref().filter(|turn| turn.stage != RolloutStage::Soaking);
-    // For a node without power the leader answers.
+    // The leader reports for a node that is down.
     let works = works.map(|turn| turn.node).filter(|id| node.is_up(*id));
     let id = works.or_else(|| node.leader())?;
     match Some(id) == node.id() {

@@ -1,7 +1,7 @@
-//! The database of dpkg is corrected for replaced files: the installed version of a package, and the owner of a file.
+//! Updates the dpkg database to match replaced files: the installed version of a package, and the owner of a file.
 //!
-//! Every node keeps the packages of what was validated as files (crate `packages`, `repack`), because no archive may have
-//! them any more on the day when they are needed. Files are put in place whether or not dpkg can be brought to agree:
+//! Every node retains the validated packages as files (`packages::repack`), because the package repositories may no
+//! longer have them when they are needed. Files are replaced even if the dpkg database cannot be updated, because
 //! resources need them. Packages that dpkg could not install are reported.
 
 use super::{journal, package_files};
@@ -18,19 +18,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-/// So long dpkg may take: maintainer scripts restart services.
+/// The timeout of dpkg. It is long because maintainer scripts restart services.
 const INSTALL_MAX: Duration = Duration::from_secs(300);
 
-/// So long our own guard lets what is brought back through.
+/// How long the guard permits the installation of a package that is being restored.
 const PERMIT: Duration = Duration::from_secs(600);
 
-/// Packs the packages of these baselines into files, as far as they are installed in that version and whole.
+/// Repacks the packages of these baselines into files, if they are installed in that version and are intact.
 pub(super) fn repack_installed(node: &Node, baselines: &[Baseline]) {
-    let folder = package_files::folder(node.dir.path());
-    if !Path::new("/var/lib/dpkg/status").exists() || std::fs::create_dir_all(&folder).is_err() {
+    let dir = package_files::folder(node.dir.path());
+    if !Path::new("/var/lib/dpkg/status").exists() || std::fs::create_dir_all(&dir).is_err() {
         return;
     }
-    // The request that installs a baseline and the periodic task may do this at the same time.
+    // The request that installs a baseline and the periodic task may run this concurrently.
     let is_kept = |package: &PackageVersion| package_files::file_of(node.dir.path(), package).is_some();
     for baseline in baselines {
         let packages = package_files::packages_of_baseline(baseline);
@@ -38,38 +38,38 @@ pub(super) fn repack_installed(node: &Node, baselines: &[Baseline]) {
         let installed = Packages::read(Path::new("/")).0.installed(&names);
         for package in packages.iter().filter(|package| package.scheme == PackageScheme::Dpkg) {
             if installed.get(&package.name) == Some(package) && !is_kept(package) {
-                // One that is broken here is whole on another node, which is asked for it when it is needed.
-                if let Err(error) = repack::repack(Path::new("/"), &package.name, &folder) {
-                    tracing::info!(%error, "a package is not kept");
+                // A package that is damaged here is fetched from another node when it is needed.
+                if let Err(error) = repack::repack(Path::new("/"), &package.name, &dir) {
+                    tracing::info!(%error, "could not retain a package");
                 }
             }
         }
     }
 }
 
-/// Has dpkg install the validated versions; returns what failed, in sentences.
+/// Installs the validated versions with dpkg. Returns a message for each failure.
 pub(super) fn install_validated(
     node: &Node,
     held: &mut Held,
     journal: &mut RolloutJournal,
-    mends: &BTreeMap<AbsolutePath, Mend>,
+    repairs: &BTreeMap<AbsolutePath, Mend>,
 ) -> BTreeSet<String> {
-    let files = package_files::packages_to_repair(mends, PackageScheme::Dpkg);
+    let files = package_files::packages_to_repair(repairs, PackageScheme::Dpkg);
     let names: BTreeSet<&str> = files.iter().map(|(_, package)| package.name.as_str()).collect();
     if names.is_empty() {
         return BTreeSet::new();
     }
     let mut remarks = BTreeSet::new();
-    let owners = files.iter().map(|(path, it)| (path.to_path_buf(), it.name.clone())).collect();
+    let owners = files.iter().map(|(path, package)| (path.to_path_buf(), package.name.clone())).collect();
     if let Err(error) = reown::reown(held, &owners) {
-        remarks.insert(format!("dpkg on {} says that files belong to another package: {error}", node.name()));
+        remarks.insert(format!("could not correct file ownership in dpkg on {}: {error}", node.name()));
     }
     let installed = Packages::read(Path::new("/")).0.installed(&names);
     let wanted: BTreeSet<&PackageVersion> = files.iter().map(|(_, package)| package).collect();
     let wanted: Vec<&PackageVersion> =
         wanted.into_iter().filter(|package| installed.get(&package.name) != Some(package)).collect();
     for package in &wanted {
-        // Before it is gone: whoever goes back wants it again.
+        // Retain the installed version before it is replaced, because a rollback needs it.
         if installed.contains_key(&package.name) {
             let _ = repack::repack(Path::new("/"), &package.name, &package_files::folder(node.dir.path()));
         }
@@ -84,7 +84,7 @@ pub(super) fn install_validated(
     remarks
 }
 
-/// Has dpkg install the versions from before the rollout again.
+/// Reinstalls the versions from before the rollout with dpkg.
 pub(super) fn install_former(node: &Node, held: &mut Held, journal: &RolloutJournal) -> BTreeSet<String> {
     let before = journal.packages.values().flatten();
     install_kept(node, held, before.filter(|package| package.scheme == PackageScheme::Dpkg).collect())
@@ -99,13 +99,13 @@ fn install_kept(node: &Node, held: &mut Held, wanted: Vec<&PackageVersion>) -> B
                 permit(node, package);
                 files.push(path.clone());
             }
-            None => drop(remarks.insert(by_hand(node, package, "no node has kept it"))),
+            None => drop(remarks.insert(by_hand(node, package, "no node has the package file"))),
         }
     }
     if !files.is_empty()
         && let Err(error) = install::install(held, &files, INSTALL_MAX)
     {
-        remarks.insert(format!("dpkg on {} does not say yet what was validated: {error}", node.name()));
+        remarks.insert(format!("dpkg on {} could not install the validated versions: {error}", node.name()));
     }
     remarks
 }
@@ -113,24 +113,24 @@ fn install_kept(node: &Node, held: &mut Held, wanted: Vec<&PackageVersion>) -> B
 fn by_hand(node: &Node, package: &PackageVersion, why: &str) -> String {
     let PackageVersion { name, version, .. } = package;
     format!(
-        "dpkg on {} says that another version of {name} is installed than {version} ({why}); its files are right: \
+        "dpkg on {} lists a version of {name} other than {version} ({why}), but the files are correct; run \
          `apt-get install --allow-downgrades {name}={version}`",
         node.name()
     )
 }
 
-/// Our own guard would rightly refuse some of it.
+/// Permits the installation of a package, which the guard might otherwise block.
 fn permit(node: &Node, package: &PackageVersion) {
     let now = clock::wall();
     let permit = Permit {
         package: package.name.clone(),
         version: Some(package.version.clone()),
         until: now.plus(PERMIT),
-        reason: "a rollout of this cluster".to_owned(),
+        reason: "cluster rollout".to_owned(),
         by: format!("node {}", node.name()),
     };
-    let folder = Folder::in_data_dir(node.dir.path());
-    if let Err(error) = folder.change_permits(now, |permits| permits.push(permit)) {
-        tracing::warn!(%error, "the guard was not told of a rollout");
+    let dir = Folder::in_data_dir(node.dir.path());
+    if let Err(error) = dir.change_permits(now, |permits| permits.push(permit)) {
+        tracing::warn!(%error, "could not add a guard permit for the rollout");
     }
 }

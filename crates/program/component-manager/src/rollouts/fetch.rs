@@ -1,4 +1,4 @@
-//! Validated files that this node lacks are fetched from another node's store, in pieces, and hashed when they are here.
+//! Fetches missing files from the file store of another node, in chunks, and verifies their hashes locally.
 
 use super::{retention, store};
 use crate::{Node, peer_requests};
@@ -11,34 +11,34 @@ use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// So much is sent at once: a heartbeat behind it waits for some milliseconds.
+/// The chunk size in bytes. A heartbeat queued behind one chunk is delayed by a few milliseconds.
 const PIECE: usize = 1 << 20;
 
-/// So long a piece may take.
+/// The timeout for one chunk.
 const PIECE_MAX: Duration = Duration::from_secs(10);
 
-/// A request for a piece of a file in a node's store.
+/// A request for one chunk of a file in a node's file store.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PieceRequest {
-    /// The content of the file.
+    /// The content hash of the file.
     pub content: ContentHash,
-    /// The offset of the piece, in bytes.
+    /// The offset of the chunk, in bytes.
     pub offset: u64,
 }
 
-/// Fetches a content into the store, unless it is there.
+/// Fetches a file into the local store, unless the store already has it.
 ///
 /// # Errors
-/// No node has it, in words.
+/// No node can provide the file.
 pub(super) async fn fetch(node: &Node, content: ContentHash) -> Result<(), String> {
     let here = store(node).map_err(|error| error.to_string())?;
     if here.has(&content) {
         return Ok(());
     }
-    let mut said = Vec::new();
+    let mut errors = Vec::new();
     for other in node.others() {
         if !node.is_up(other.id) {
-            said.push(format!("{} is down", other.name));
+            errors.push(format!("{} is down", other.name));
             continue;
         }
         let mut remote = Remote {
@@ -53,17 +53,17 @@ pub(super) async fn fetch(node: &Node, content: ContentHash) -> Result<(), Strin
         let done = scheduling::run_ordinary(move || into.put(&content, &mut remote)).await;
         match done {
             Ok(Ok(_)) => return Ok(()),
-            Ok(Err(error)) => said.push(format!("{}: {error}", other.name)),
-            Err(error) => said.push(error.to_string()),
+            Ok(Err(error)) => errors.push(format!("{}: {error}", other.name)),
+            Err(error) => errors.push(error.to_string()),
         }
     }
-    match said.is_empty() {
-        true => Err("it is not kept here, and there is no other node".to_owned()),
-        false => Err(format!("no node has what it should hold ({})", said.join("; "))),
+    match errors.is_empty() {
+        true => Err("the file is not stored on this node, and there is no other node".to_owned()),
+        false => Err(format!("no node has the required content ({})", errors.join("; "))),
     }
 }
 
-/// A content in another node's store, read within a thread that may wait.
+/// A blocking reader for a file in another node's store.
 struct Remote {
     node: Node,
     from: NodeId,
@@ -88,23 +88,23 @@ impl Read for Remote {
     }
 }
 
-/// Reads a piece of a file that is kept here, or is about to be; it is empty after the end of the file.
+/// Reads one chunk of a file that this node retains or is about to retain. The chunk is empty at the end of the file.
 ///
 /// # Errors
-/// It is not kept here.
+/// This node does not have the file.
 pub fn read_piece(node: &Node, wanted: &PieceRequest) -> Result<Vec<u8>, String> {
     let store = store(node).map_err(|error| error.to_string())?;
     retention::copy_now(node, &store, &wanted.content);
     let file = store.open_file(&wanted.content).map_err(|error| error.to_string())?;
-    let (mut piece, mut length) = (vec![0; PIECE], 0);
+    let (mut chunk, mut length) = (vec![0; PIECE], 0);
     while length < PIECE {
-        match file.read_at(&mut piece[length..], wanted.offset + length as u64) {
+        match file.read_at(&mut chunk[length..], wanted.offset + length as u64) {
             Ok(0) => break,
             Ok(read) => length += read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error.to_string()),
         }
     }
-    piece.truncate(length);
-    Ok(piece)
+    chunk.truncate(length);
+    Ok(chunk)
 }

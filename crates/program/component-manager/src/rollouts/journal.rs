@@ -1,7 +1,7 @@
-//! The journal of a rollout on this node: the files that it replaced, so that they can be put back, and looked into.
+//! The local journal of a rollout. It lists the replaced files, so that they can be restored and inspected.
 //!
-//! It is written before the first file is touched; what the files held is in the store. The last one is kept until the
-//! next rollout comes to this node.
+//! The journal is written before the first file is modified, and the previous contents are in the file store. It is
+//! kept until the next rollout reaches this node.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,18 +21,18 @@ fn read(data_dir: &Path) -> Option<RolloutJournal> {
     Versioned::decode(&std::fs::read(path(data_dir)).ok()?).ok()
 }
 
-/// The files that a rollout has replaced here so far.
+/// Loads the journal of `rollout`; empty if the rollout has not replaced any files here yet.
 pub(super) fn load(data_dir: &Path, rollout: RolloutId) -> RolloutJournal {
     let begun = read(data_dir).filter(|journal| journal.rollout == rollout);
     begun.unwrap_or(RolloutJournal { rollout, files: BTreeMap::new(), packages: BTreeMap::new() })
 }
 
-/// The contents of the files that the last rollout has replaced here.
+/// Returns the content hashes of the files that the last rollout replaced here.
 pub(super) fn contents(data_dir: &Path) -> Vec<ContentHash> {
     read(data_dir).into_iter().flat_map(contents_of).collect()
 }
 
-/// The contents of the files of a journal.
+/// Returns the content hashes of the files in a journal.
 pub(super) fn contents_of(journal: RolloutJournal) -> impl Iterator<Item = ContentHash> {
     journal.files.into_values().filter_map(|before: FileBefore| match before.content {
         Some(Content::Blake3(hash)) => Some(hash),
@@ -40,10 +40,11 @@ pub(super) fn contents_of(journal: RolloutJournal) -> impl Iterator<Item = Conte
     })
 }
 
-/// Notes the files at these paths as they are now. Earlier notes stay: a stage that is begun again finds its own work.
+/// Records the current state of these files. Existing entries are kept, because a restarted stage would otherwise
+/// record the files that it has already replaced.
 ///
 /// # Errors
-/// It cannot be noted; then nothing may be replaced.
+/// A file cannot be recorded. No file may be replaced in that case.
 pub(super) fn note<'p>(
     data_dir: &Path,
     journal: &mut RolloutJournal,
@@ -54,10 +55,10 @@ pub(super) fn note<'p>(
         if journal.files.contains_key(path) {
             continue;
         }
-        let failed = |error: &dyn std::fmt::Display| format!("what {path} holds cannot be kept: {error}");
+        let failed = |error: &dyn std::fmt::Display| format!("could not back up {path}: {error}");
         let piece = match file_store::look(path.as_path()) {
             Ok(piece) => piece,
-            // A folder, or what a dead part of a disk held: there is nothing of it to be put back.
+            // A directory, or a file on a damaged part of the disk: there is nothing to restore.
             Err(error) if is_lost(&error) => Piece { holds: Holds::Nothing, access: Access::default() },
             Err(error) => return Err(failed(&error)),
         };
@@ -94,7 +95,7 @@ fn before(piece: Piece) -> FileBefore {
     FileBefore { content, mode, uid, gid, attributes }
 }
 
-/// A noted file, as it is put back.
+/// Converts a journal entry to the file state to restore.
 pub(super) fn piece(before: &FileBefore) -> Piece {
     let value = |(name, value): (&String, &String)| Some((name.clone(), STANDARD.decode(value).ok()?));
     let attributes = before.attributes.iter().filter_map(value).collect();

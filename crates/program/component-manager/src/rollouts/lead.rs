@@ -1,7 +1,7 @@
-//! The leader's part: which node is next, and whether one has proven itself.
+//! The leader's part of a rollout: selects the next node, and decides whether a node is verified.
 //!
-//! `baselines::rollout::next` decides from the members as they are now, and its decision is carried out. Nothing is kept
-//! here: another leader sees the same.
+//! `baselines::rollout::next` decides from the current state of the members, and this module carries out the decision.
+//! It keeps no state, so a new leader reaches the same decision.
 
 use crate::Node;
 use baselines::rollout::{self, Member, Next};
@@ -14,15 +14,15 @@ use node_data::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Between two looks.
+/// The interval between checks of the rollout record.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Leads rollouts, for ever; does something only while this node leads.
+/// Advances rollouts while this node is the leader. Never returns.
 pub async fn lead(node: Node) {
     loop {
         clock::beat(LOOK).await;
         let state = node.state();
-        let Some(rollout) = state.rollout.clone().filter(|it| !it.is_over() && node.leads()) else {
+        let Some(rollout) = state.rollout.clone().filter(|record| !record.is_over() && node.leads()) else {
             node.rollouts.set_lead(None);
             continue;
         };
@@ -49,7 +49,7 @@ pub async fn lead(node: Node) {
         };
         let command = Command::AdvanceRollout { rollout: rollout.id, change };
         let done = node.write(Actor::Node(node.name().clone()), command).await;
-        // A refusal is shown, so that people see why nothing happens, such as when a signer was removed.
+        // Show a rejected write as the activity, to explain why the rollout is stalled (a removed signer, for example).
         node.rollouts.set_lead(done.err().map(|problem| problem.to_string()));
     }
 }
@@ -88,36 +88,38 @@ fn members(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> BTreeM
 
 fn not_ready(record: &NodeRecord) -> Vec<String> {
     let verdicts = record.readiness.resources.values();
-    verdicts.filter(|it| it.degree > ReadinessDegree::Lowered).map(|it| it.reason.clone()).collect()
+    verdicts.filter(|verdict| verdict.degree > ReadinessDegree::Lowered).map(|verdict| verdict.reason.clone()).collect()
 }
 
-/// The failures on a node since it is used again, in sentences.
+/// Describes the resource failures on a node since it returned to service.
 fn failures_since(state: &ClusterState, turn: &RolloutTurn) -> Vec<String> {
     let of_group = |(name, record): (&GroupName, &GroupRecord)| {
-        let here = record.failures.iter().filter(|one| one.node == turn.node && one.at >= turn.since);
-        here.map(|one| format!("{name}/{} failed there: {}", one.resource, one.reason)).collect::<Vec<_>>()
+        let recent = record.failures.iter().filter(|failure| failure.node == turn.node && failure.at >= turn.since);
+        recent
+            .map(|failure| format!("{name}/{} failed on the node: {}", failure.resource, failure.reason))
+            .collect::<Vec<_>>()
     };
     state.groups.iter().filter(|(name, _)| turn.tries.contains(*name)).flat_map(of_group).collect()
 }
 
-/// A group that is to be started on a node, so that it is proven.
+/// A group that is started on a node to verify that node.
 struct Trial {
     group: GroupName,
-    /// It is on another node, whose turn comes later, and has to leave that anyway.
+    /// Whether the group is on another node whose turn comes later, and must leave that node anyway.
     moves: bool,
 }
 
-/// The group that is to prove the node whose turn it is: the first that has a resource of a type that no serving group
-/// there has, and that could run there.
+/// Selects the group that verifies the node whose turn it is: the first group that can run there and has a resource
+/// type that no group in service there has.
 ///
-/// A group that has to leave another node anyway, because its turn comes, is started here; none is moved for the proof
-/// alone.
+/// A running group is eligible only if it must leave its node anyway, because that node's turn is still to come. No
+/// group is moved solely for verification.
 fn trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> Option<Trial> {
     let turn = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking)?;
     let here = &state.nodes.get(&turn.node)?.name;
     let serving = node.serving_groups(state, turn.node);
     let kinds = |group: &GroupName| -> BTreeSet<&TypeName> {
-        state.spec.group(group).into_iter().flat_map(|spec| &spec.resources).map(|one| &one.kind).collect()
+        state.spec.group(group).into_iter().flat_map(|spec| &spec.resources).map(|resource| &resource.kind).collect()
     };
     let proven: BTreeSet<&TypeName> =
         turn.tries.iter().filter(|group| serving.contains(*group)).flat_map(kinds).collect();
@@ -131,7 +133,7 @@ fn trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> Option<T
         let owners: Vec<NodeId> = copies.into_iter().flat_map(|copies| copies.keys().copied()).collect();
         let comes_later = |owner: &NodeId| rollout.order.contains(owner) && !rollout.done.contains(owner);
         match owners.as_slice() {
-            // It comes up by itself, or is just doing so.
+            // The group starts without a move, or is already starting.
             [] => Some(false),
             [owner] if *owner == turn.node => Some(false),
             [owner] if comes_later(owner) => Some(true),
@@ -145,16 +147,16 @@ fn trial(node: &Node, state: &ClusterState, rollout: &RolloutRecord) -> Option<T
     Some(Trial { group, moves })
 }
 
-/// Asks for the trial group to be moved to the node whose turn it is, unless it is there or was asked for.
+/// Requests a move of the trial group to the node whose turn it is, unless the group is there or already has that move.
 async fn move_trial_group(node: &Node, state: &ClusterState, rollout: &RolloutRecord) {
     let Some(turn) = rollout.turn.as_ref().filter(|turn| turn.stage == RolloutStage::Soaking) else { return };
     let Some(trial) = trial(node, state, rollout).filter(|trial| trial.moves) else { return };
-    let is_asked = state.groups.get(&trial.group).is_some_and(|record| record.asked == Some(turn.node));
-    let Some(to) = state.nodes.get(&turn.node).map(|record| record.name.clone()).filter(|_| !is_asked) else {
+    let is_requested = state.groups.get(&trial.group).is_some_and(|record| record.asked == Some(turn.node));
+    let Some(to) = state.nodes.get(&turn.node).map(|record| record.name.clone()).filter(|_| !is_requested) else {
         return;
     };
     let command = Command::SetGroup { group: trial.group, change: GroupChange::Move(Some(to)) };
     if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
-        tracing::warn!(%problem, "a group is not moved yet");
+        tracing::warn!(%problem, "could not request the move of the trial group");
     }
 }

@@ -1,5 +1,5 @@
-//! The package files that this node keeps, for dpkg and rpm: those of validated packages, and those of bundles. The
-//! modules `dpkg` and `rpm` install them.
+//! The package files that this node retains: those of validated packages and those from bundles. The modules `dpkg` and
+//! `rpm` install them.
 
 use crate::Node;
 use baselines::judge::Mend;
@@ -14,13 +14,13 @@ pub(super) fn folder(data_dir: &Path) -> PathBuf {
     data_dir.join("packages")
 }
 
-/// The kept packages, each with its file.
+/// Returns the retained packages with the paths of their files.
 pub(super) fn all(data_dir: &Path) -> BTreeMap<PackageVersion, PathBuf> {
     let entries = std::fs::read_dir(folder(data_dir)).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some((of_file_name(entry.file_name().to_str()?)?, entry.path()))).collect()
 }
 
-/// The file of a package, if it is kept.
+/// Returns the file of a package, if it is retained.
 pub(super) fn file_of(data_dir: &Path, package: &PackageVersion) -> Option<PathBuf> {
     all(data_dir).remove(package)
 }
@@ -40,23 +40,24 @@ pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
 
 /// The files to be repaired that belong to packages of one package manager, with their packages.
 pub(super) fn packages_to_repair(
-    mends: &BTreeMap<AbsolutePath, Mend>,
+    repairs: &BTreeMap<AbsolutePath, Mend>,
     scheme: PackageScheme,
 ) -> Vec<(&AbsolutePath, PackageVersion)> {
-    let files = mends.iter().filter_map(|(path, mend)| Some((path, mend.put.as_ref()?.package.clone()?)));
+    let files = repairs.iter().filter_map(|(path, repair)| Some((path, repair.put.as_ref()?.package.clone()?)));
     files.filter(|(_, package)| package.scheme == scheme).collect()
 }
 
-/// The packages of these files that will have to be installed again, and whose files are not kept.
-pub(super) fn lacking(node: &Node, mends: &BTreeMap<AbsolutePath, Mend>) -> Vec<PackageVersion> {
+/// Returns the packages that these repairs must reinstall and whose files are not retained.
+pub(super) fn lacking(node: &Node, repairs: &BTreeMap<AbsolutePath, Mend>) -> Vec<PackageVersion> {
     let wanted: BTreeSet<PackageVersion> =
-        mends.values().filter_map(|mend| mend.put.as_ref()?.package.clone()).collect();
+        repairs.values().filter_map(|repair| repair.put.as_ref()?.package.clone()).collect();
     let names: BTreeSet<&str> = wanted.iter().map(|package| package.name.as_str()).collect();
     let installed = match names.is_empty() {
         true => return Vec::new(),
         false => Packages::read(Path::new("/")).0.installed(&names),
     };
     let kept = all(node.dir.path());
-    let is_lacking = |it: &PackageVersion| installed.get(&it.name) != Some(it) && !kept.contains_key(it);
+    let is_lacking =
+        |package: &PackageVersion| installed.get(&package.name) != Some(package) && !kept.contains_key(package);
     wanted.into_iter().filter(is_lacking).collect()
 }

@@ -1,8 +1,8 @@
-//! Every node fetches the files and packages of a bundle before its turn comes: so none is out of use meanwhile.
+//! Distributes the files and packages of a bundle before a node's turn, so that it is not out of service meanwhile.
 //!
-//! In a node's turn the package managers install the validated versions from the package files that the node has kept
-//! (`dpkg`, `rpm`). Those of a bundle are among them from here on. They are installed by dpkg or rpm itself, unattended,
-//! and the versions before them are kept.
+//! In a node's turn, the package managers install the validated versions from the retained package files (`dpkg`,
+//! `rpm`). This module adds a bundle's packages to those files. dpkg or rpm installs them non-interactively, and the
+//! previous versions are retained.
 
 use super::{fetch, package_files, store};
 use crate::{Node, peer_requests};
@@ -19,42 +19,42 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-/// Between two looks at whether there is a bundle.
+/// The interval between checks for a bundle rollout.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// So long another node may take to read one of its package files: some have hundreds of MiB.
+/// The time that another node has to read one of its package files, which can be hundreds of MiB.
 const ASK_MAX: Duration = Duration::from_secs(30);
 
-/// The files and packages that a node is to fetch.
+/// The files and packages that a node must fetch.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Provision {
-    /// The contents of new files.
+    /// The content hashes of new files.
     pub contents: Vec<ContentHash>,
-    /// Packages.
+    /// The packages of the bundle.
     pub packages: Vec<BundledPackage>,
-    /// Kinds of packages that it must be able to install, asked before there is anything to fetch.
+    /// The package formats that the node must be able to install. They are checked before there is anything to fetch.
     #[serde(default)]
     pub schemes: BTreeSet<PackageScheme>,
 }
 
-/// Checks that this node can install packages of these kinds.
+/// Checks that this node can install packages in these formats.
 ///
 /// # Errors
-/// It has no database of one of them, and what to do instead.
+/// The node has no package database for one of the formats. The message suggests an alternative.
 pub(crate) fn check_package_managers(schemes: impl IntoIterator<Item = PackageScheme>) -> Result<(), String> {
     let lacking = schemes.into_iter().find(|scheme| !has_database(Path::new("/"), *scheme));
-    let (kind, other) = match lacking {
+    let (kind, extension) = match lacking {
         None => return Ok(()),
         Some(PackageScheme::Rpm) => ("rpm", ".rpm"),
         Some(PackageScheme::Dpkg) => ("dpkg", ".deb"),
     };
     Err(format!(
-        "it has no database of {kind}, so no {other} can be installed there; put what the package brings into `files/` \
-         of the bundle instead, and build it anew"
+        "the node has no {kind} database and cannot install {extension} packages; put the package's files into \
+         `files/` of the bundle instead, and rebuild the bundle"
     ))
 }
 
-/// Fetches the contents and packages that are not here, and keeps the packages beside those that were validated.
+/// Fetches missing files and packages, and retains the packages together with the validated ones.
 ///
 /// # Errors
 /// No node has one of them, or the disk is full.
@@ -66,39 +66,39 @@ pub async fn provide(node: &Node, wanted: &Provision) -> Result<(), String> {
         fetch::fetch(node, *content).await?;
     }
     for package in &wanted.packages {
-        let lacking = |why| format!("the package {} {}: {why}", package.name, package.version);
+        let lacking = |why| format!("could not fetch package {} {}: {why}", package.name, package.version);
         fetch::fetch(node, package.blake3).await.map_err(lacking)?;
-        let (here, one) = (node.clone(), package.clone());
-        let kept = scheduling::run_ordinary(move || save_bundled_package(&here, &one)).await;
+        let (here, bundled) = (node.clone(), package.clone());
+        let kept = scheduling::run_ordinary(move || save_bundled_package(&here, &bundled)).await;
         kept.map_err(|error| error.to_string())?.map_err(lacking)?;
     }
     Ok(())
 }
 
-/// The hash of a package's file that is kept here; from now on the file can be asked for like any content.
+/// Adds a retained package file to the file store, so that other nodes can fetch it. Returns its content hash.
 ///
 /// # Errors
-/// It is not kept here.
+/// This node does not have the package file.
 pub fn kept_package(node: &Node, wanted: &PackageVersion) -> Result<ContentHash, String> {
-    let path = package_files::file_of(node.dir.path(), wanted).ok_or("it is not kept here")?;
-    let said = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let Holds::File(hash) = file_store::look(&path).map_err(|error| said(&error))?.holds else {
-        return Err(said(&"no file"));
+    let path = package_files::file_of(node.dir.path(), wanted).ok_or("the package file is not stored")?;
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let Holds::File(hash) = file_store::look(&path).map_err(|error| with_path(&error))?.holds else {
+        return Err(with_path(&"not a regular file"));
     };
     let store = store(node).map_err(|error| error.to_string())?;
     if !store.has(&hash) {
-        let mut file = File::open(&path).map_err(|error| said(&error))?;
-        store.put(&hash, &mut file).map_err(|error| said(&error))?;
+        let mut file = File::open(&path).map_err(|error| with_path(&error))?;
+        store.put(&hash, &mut file).map_err(|error| with_path(&error))?;
     }
     Ok(hash)
 }
 
-/// Asks others for a package that was changed here before it was kept.
+/// Fetches a package from another node. This is needed if the package was changed here before it could be retained.
 ///
 /// # Errors
 /// No node has it.
 pub(super) async fn fetch_package(node: &Node, package: &PackageVersion) -> Result<(), String> {
-    let mut said = vec!["it is not kept here".to_owned()];
+    let mut errors = vec!["the package file is not stored on this node".to_owned()];
     for other in node.others().into_iter().filter(|other| node.is_up(other.id)) {
         match node.call_json(other.id, peer_requests::PACKAGE, package, ASK_MAX).await {
             Ok(blake3) => {
@@ -106,33 +106,33 @@ pub(super) async fn fetch_package(node: &Node, package: &PackageVersion) -> Resu
                 let packages = vec![BundledPackage { name, version, scheme, blake3 }];
                 return provide(node, &Provision { packages, ..Provision::default() }).await;
             }
-            Err(error) => said.push(format!("{}: {error}", other.name)),
+            Err(error) => errors.push(format!("{}: {error}", other.name)),
         }
     }
-    Err(said.join("; "))
+    Err(errors.join("; "))
 }
 
 fn save_bundled_package(node: &Node, package: &BundledPackage) -> Result<(), String> {
     let store = store(node).map_err(|error| error.to_string())?;
     let mut file = store.open_file(&package.blake3).map_err(|error| error.to_string())?;
     let archive = Archive::read(&mut file).map_err(|error| error.to_string())?;
-    let folder = package_files::folder(node.dir.path());
-    let path = folder.join(file_name(&archive.package(), archive.architecture()));
+    let dir = package_files::folder(node.dir.path());
+    let path = dir.join(file_name(&archive.package(), archive.architecture()));
     if path.exists() {
         return Ok(());
     }
-    let said = |path: &Path, error: std::io::Error| format!("{}: {error}", path.display());
-    DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(|error| said(&folder, error))?;
-    let fresh = path.with_extension("part");
-    let mut to = File::create(&fresh).map_err(|error| said(&fresh, error))?;
+    let with_path = |path: &Path, error: std::io::Error| format!("{}: {error}", path.display());
+    DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(|error| with_path(&dir, error))?;
+    let partial = path.with_extension("part");
+    let mut to = File::create(&partial).map_err(|error| with_path(&partial, error))?;
     store.read(&package.blake3, &mut to).map_err(|error| error.to_string())?;
-    to.sync_all().map_err(|error| said(&fresh, error))?;
-    std::fs::rename(&fresh, &path).map_err(|error| said(&path, error))?;
-    file_store::sync_folder(&folder).map_err(|error| said(&folder, error))
+    to.sync_all().map_err(|error| with_path(&partial, error))?;
+    std::fs::rename(&partial, &path).map_err(|error| with_path(&path, error))?;
+    file_store::sync_folder(&dir).map_err(|error| with_path(&dir, error))
 }
 
-/// Fetches the packages of every bundle that is being rolled out, for ever: this node may have been away when that was
-/// begun.
+/// Fetches the packages of each bundle that is being rolled out, because this node may have been down when the rollout
+/// started. Never returns.
 pub async fn fetch_bundles(node: Node) {
     let mut provided: Option<RolloutId> = None;
     loop {
@@ -147,7 +147,7 @@ pub async fn fetch_bundles(node: Node) {
         match provide(&node, &wanted).await {
             Ok(()) => provided = Some(rollout.id),
             Err(why) => {
-                tracing::warn!(%why, "packages of a bundle are not here yet");
+                tracing::warn!(%why, "could not fetch the packages of a bundle; retrying");
                 tokio::time::sleep(LOOK * 10).await;
             }
         }

@@ -1,4 +1,4 @@
-//! Putting files in place on this node. All of it may wait for a disk, so it has a thread of its own.
+//! Replaces files on this node. All functions can block on disk I/O, so they run on a separate thread.
 
 use super::{dpkg, journal, rpm, store};
 use crate::Node;
@@ -11,28 +11,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Where the loader's cache is made (ldconfig(8)).
+/// The possible paths of ldconfig(8), which rebuilds the dynamic loader's cache.
 const LDCONFIG: [&str; 2] = ["/sbin/ldconfig", "/usr/sbin/ldconfig"];
 
-/// Puts the files of the baseline in place; returns remarks for people.
+/// Installs the files of the baseline. Returns remarks for the administrator.
 ///
 /// # Errors
-/// A file that could not be replaced, and why. Those before it are in place; beginning again does no harm.
+/// A file could not be replaced. The files before it have been replaced, and it is safe to retry.
 pub(super) fn repair(
     node: &Node,
     held: Option<&mut Held>,
     rollout: RolloutId,
-    mends: &BTreeMap<AbsolutePath, Mend>,
+    repairs: &BTreeMap<AbsolutePath, Mend>,
 ) -> Result<BTreeSet<String>, String> {
     let (store, dir) = (store(node).map_err(|error| error.to_string())?, node.dir.path());
     let mut journal = journal::load(dir, rollout);
-    journal::note(dir, &mut journal, &store, mends.keys())?;
+    journal::note(dir, &mut journal, &store, repairs.keys())?;
     let mut remarks =
-        held.map(|held| dpkg::install_validated(node, held, &mut journal, mends)).unwrap_or_default();
-    remarks.extend(rpm::install_validated(node, &store, &mut journal, mends));
-    let pieces = mends.iter().map(|(path, mend)| (path, piece(mend.put.as_ref())));
+        held.map(|held| dpkg::install_validated(node, held, &mut journal, repairs)).unwrap_or_default();
+    remarks.extend(rpm::install_validated(node, &store, &mut journal, repairs));
+    let pieces = repairs.iter().map(|(path, change)| (path, piece(change.put.as_ref())));
     put(&store, pieces)?;
-    let removed = mends.iter().filter(|(_, mend)| mend.put.is_none());
+    let removed = repairs.iter().filter(|(_, change)| change.put.is_none());
     remarks
         .extend(removed.filter_map(|(path, _)| Some(removal_remark(node, path, journal.files.get(path)?))));
     Ok(remarks)
@@ -40,20 +40,20 @@ pub(super) fn repair(
 
 fn removal_remark(node: &Node, path: &AbsolutePath, before: &model::stored::FileBefore) -> String {
     let kept = match &before.content {
-        Some(Content::Blake3(hash)) => format!("; what it held is kept as {hash}"),
-        Some(Content::Link(target)) => format!(", a link to {target}"),
+        Some(Content::Blake3(hash)) => format!("; its content is stored as {hash}"),
+        Some(Content::Link(target)) => format!("; it was a symbolic link to {target}"),
         None => String::new(),
     };
     format!(
-        "{path} was removed on {}: it belongs to no package, and stood in a validated file's way{kept}",
+        "{path} was removed on {} because it belongs to no package and shadowed a validated file{kept}",
         node.name()
     )
 }
 
-/// Puts the files back that a rollout has replaced; returns remarks for people.
+/// Restores the files that a rollout replaced. Returns remarks for the administrator.
 ///
 /// # Errors
-/// As [`repair`].
+/// As [`repair_files`].
 pub(super) fn put_back(
     node: &Node,
     held: Option<&mut Held>,
@@ -67,10 +67,10 @@ pub(super) fn put_back(
     Ok(remarks)
 }
 
-/// Files first, then the links to them, and last what goes.
+/// Writes regular files first, then the links to them, and removes files last.
 ///
 /// # Errors
-/// As [`repair`].
+/// As [`repair_files`].
 pub(super) fn put<'p>(
     store: &Store,
     pieces: impl Iterator<Item = (&'p AbsolutePath, Piece)>,
@@ -103,14 +103,14 @@ fn piece(component: Option<&Component>) -> Piece {
     Piece { holds, access: Access { mode, uid, gid, attributes: BTreeMap::new() } }
 }
 
-/// The loader's cache says where libraries are.
+/// Rebuilds the dynamic loader's cache of library locations.
 fn renew_cache() -> Result<(), String> {
     let Some(program) = LDCONFIG.iter().find(|path| Path::new(path).exists()) else { return Ok(()) };
     let mut command = Command::new(program);
-    let made = command.stdin(Stdio::null()).stdout(Stdio::null()).output();
-    let made = made.map_err(|error| format!("{program} cannot be run: {error}"))?;
-    match made.status.success() {
+    let output = command.stdin(Stdio::null()).stdout(Stdio::null()).output();
+    let output = output.map_err(|error| format!("could not run {program}: {error}"))?;
+    match output.status.success() {
         true => Ok(()),
-        false => Err(format!("{program} failed: {}", String::from_utf8_lossy(&made.stderr).trim())),
+        false => Err(format!("{program} failed: {}", String::from_utf8_lossy(&output.stderr).trim())),
     }
 }

@@ -1,8 +1,8 @@
-//! The files of packages that rpm has replaced by another version.
+//! Retains the files of packages that rpm has replaced with another version.
 //!
-//! An installed package of dpkg is packed into a file again (crate `packages`, `repack`); rpm has nothing like it. So the
-//! files of a package are kept one by one, in a journal of their own beside the package files, as long as a baseline knows that
-//! version. The contents are in the store.
+//! An installed dpkg package can be repacked into a file (`packages::repack`), but rpm has no equivalent. The files of
+//! an rpm package are therefore recorded individually, in a separate journal next to the package files, for as long as
+//! a baseline refers to that version. Their contents are in the file store.
 
 use super::{journal, package_files};
 use model::ContentHash;
@@ -15,50 +15,50 @@ fn path(data_dir: &Path, package: &PackageVersion) -> PathBuf {
     package_files::folder(data_dir).join(file_name(package, "files")).with_extension("json")
 }
 
-/// All journals of packages, with their paths.
+/// Returns all package journals with their paths.
 fn all(data_dir: &Path) -> impl Iterator<Item = (PathBuf, RolloutJournal)> {
     let entries = std::fs::read_dir(package_files::folder(data_dir)).into_iter().flatten().flatten();
     let paths =
-        entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "json"));
+        entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|ext| ext == "json"));
     paths.filter_map(|path| Some((path.clone(), Versioned::decode(&std::fs::read(path).ok()?).ok()?)))
 }
 
-/// Keeps the files of a package, as the journal of a rollout has noted them.
+/// Saves the files of a package as the rollout journal recorded them.
 ///
 /// # Errors
-/// It cannot be written, in words.
+/// The package journal cannot be written.
 pub(super) fn save_package_files(
     data_dir: &Path,
     package: &PackageVersion,
-    noted: RolloutJournal,
+    recorded: RolloutJournal,
 ) -> Result<(), String> {
     let path = path(data_dir, package);
     let packages = BTreeMap::from([(package.name.clone(), Some(package.clone()))]);
-    let text = Versioned::encode(RolloutJournal { packages, ..noted });
+    let text = Versioned::encode(RolloutJournal { packages, ..recorded });
     file_store::write_whole(&path, &text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// The files of a package, if they are kept.
+/// Loads the journal of a package, if it exists.
 pub(super) fn of_package(data_dir: &Path, package: &PackageVersion) -> Option<RolloutJournal> {
     Versioned::decode(&std::fs::read(path(data_dir, package)).ok()?).ok()
 }
 
-/// The kept files of a package, of all its versions.
+/// Loads the journals of all versions of a package.
 pub(super) fn all_versions(data_dir: &Path, name: &str) -> impl Iterator<Item = RolloutJournal> {
-    all(data_dir).map(|(_, noted)| noted).filter(move |noted| noted.packages.contains_key(name))
+    all(data_dir).map(|(_, recorded)| recorded).filter(move |recorded| recorded.packages.contains_key(name))
 }
 
-/// The contents that have to stay in the store for them.
+/// Returns the content hashes that the file store must retain for the package journals.
 pub(super) fn contents(data_dir: &Path) -> Vec<ContentHash> {
-    all(data_dir).flat_map(|(_, noted)| journal::contents_of(noted)).collect()
+    all(data_dir).flat_map(|(_, recorded)| journal::contents_of(recorded)).collect()
 }
 
 /// Removes the journals of packages that belong to none of these baselines.
 pub(super) fn remove_others(data_dir: &Path, baselines: &[Baseline]) {
     let wanted: BTreeSet<PackageVersion> =
         baselines.iter().flat_map(package_files::packages_of_baseline).collect();
-    for (path, noted) in all(data_dir) {
-        if !noted.packages.values().flatten().any(|package| wanted.contains(package)) {
+    for (path, recorded) in all(data_dir) {
+        if !recorded.packages.values().flatten().any(|package| wanted.contains(package)) {
             let _ = std::fs::remove_file(path);
         }
     }

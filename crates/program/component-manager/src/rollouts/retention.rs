@@ -1,8 +1,8 @@
-//! Every node keeps the validated files: when something has broken on all of them, there is nobody left to ask.
+//! Every node retains copies of the validated files, because a file can be damaged on all nodes at once.
 //!
-//! The files of the present baseline and of the one before it, and of a target that is being brought out. They are
-//! copied while they are as validated, which is when a baseline is new; the request that installs one is answered when
-//! the asked node has them.
+//! Retention covers the current baseline, the previous one, and the target of a running rollout. Files are copied as
+//! soon as a baseline is installed, while they still match it. The request that installs a baseline returns after the
+//! node that received it has stored them.
 
 use super::{dpkg, fetch, package_files, replaced_files, store};
 use crate::Node;
@@ -16,33 +16,33 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two looks at whether something else is to be kept.
+/// The interval between checks for changes to the retained baselines.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// After something could not be kept: a peer may have it later, or the disk has room again.
+/// The delay after a failure. A peer may have the file later, or disk space may become available.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// So long the request that installs a baseline waits for that at most.
+/// The maximum time that the request to install a baseline waits for retention.
 const NOW_MAX: Duration = Duration::from_secs(15);
 
-/// Files that no baseline has are removed after this. So long a bundle may wait for its rollout.
+/// Files that no baseline refers to are removed at this age. It limits how long a bundle can wait for its rollout.
 const UNWANTED: Duration = Duration::from_secs(3_600);
 
-/// So much of the disk is left to others.
+/// The disk space that retention leaves free, in bytes.
 const LEFT_FREE: u64 = 4 * disk_space::NEARLY_FULL;
 
-/// The contents of baselines, and the paths at which each may be found.
+/// The content hashes of baselines, each with the paths at which the content may be found.
 type Contents = BTreeMap<ContentHash, BTreeSet<AbsolutePath>>;
 
-/// Keeps the files and packages of the latest baselines, for ever.
+/// Retains the files and packages of the latest baselines. Never returns.
 pub async fn retain_files(node: Node) {
     let mut kept: Option<Vec<Arc<SignedBaseline>>> = None;
-    let mut troubled = false;
+    let mut has_failed = false;
     loop {
         clock::beat(LOOK).await;
         let sets = sets(&node.state());
         let is_same = |kept: &Vec<Arc<SignedBaseline>>| {
-            kept.len() == sets.len() && kept.iter().zip(&sets).all(|(one, other)| Arc::ptr_eq(one, other))
+            kept.len() == sets.len() && kept.iter().zip(&sets).all(|(old, new)| Arc::ptr_eq(old, new))
         };
         if sets.is_empty() || kept.as_ref().is_some_and(is_same) {
             continue;
@@ -50,8 +50,8 @@ pub async fn retain_files(node: Node) {
         let wanted = contents(&sets);
         let filled = fill(&node, &wanted).await;
         let (here, baselines) =
-            (node.clone(), sets.iter().filter_map(|it| it.baseline().ok()).collect::<Vec<_>>());
-        // Files are what a repair needs; what package managers say of them is put right with these.
+            (node.clone(), sets.iter().filter_map(|signed| signed.baseline().ok()).collect::<Vec<_>>());
+        // A repair needs only the files. The packages are used to correct the package databases.
         let packages = move || {
             dpkg::repack_installed(&here, &baselines);
             package_files::remove_others(here.dir.path(), &baselines);
@@ -60,13 +60,13 @@ pub async fn retain_files(node: Node) {
         let _ = scheduling::run_ordinary(packages).await;
         match filled {
             Ok(()) => {
-                (kept, troubled) = (Some(sets), false);
+                (kept, has_failed) = (Some(sets), false);
                 if node.state().rollout.as_ref().is_none_or(model::stored::RolloutRecord::is_over) {
                     forget(&node, wanted).await;
                 }
             }
             Err(problem) => {
-                if !std::mem::replace(&mut troubled, true) {
+                if !std::mem::replace(&mut has_failed, true) {
                     node.log.raise(events::ComponentsNotKept { problem });
                 }
                 tokio::time::sleep(AGAIN).await;
@@ -75,8 +75,8 @@ pub async fn retain_files(node: Node) {
     }
 }
 
-/// Keeps the files and packages of a baseline that was just installed, before that request is answered: from then on they
-/// may break, or be replaced, on all nodes. What cannot be kept now is tried again by [`retain_files`], which reports it.
+/// Retains the files and packages of a newly installed baseline before the request returns, because afterwards they may
+/// be damaged or replaced on all nodes. [`retain_files`] retries and reports any failure.
 pub async fn retain_now(node: &Node, baseline: &Baseline) {
     let (here, baselines) = (node.clone(), [baseline.clone()]);
     let kept = async {
@@ -86,14 +86,14 @@ pub async fn retain_now(node: &Node, baseline: &Baseline) {
     let _ = tokio::time::timeout(NOW_MAX, kept).await;
 }
 
-/// The baselines whose files are kept.
+/// Returns the baselines whose files are retained.
 fn sets(state: &ClusterState) -> Vec<Arc<SignedBaseline>> {
     let target = state.rollout.as_ref().filter(|rollout| !rollout.is_over());
     let target = target.and_then(|rollout| rollout.target.clone());
     state.baselines.iter().rev().take(2).cloned().chain(target).collect()
 }
 
-/// The contents of a baseline's files.
+/// Returns the content hash and path of each regular file in a baseline.
 pub(super) fn contents_of(baseline: &Baseline) -> impl Iterator<Item = (ContentHash, &AbsolutePath)> {
     baseline.components.iter().filter_map(|(path, component)| match &component.content {
         Content::Blake3(hash) => Some((*hash, path)),
@@ -116,7 +116,7 @@ fn with_places(baselines: &[Baseline]) -> Contents {
     wanted
 }
 
-/// Copies the contents that are here into the store, and fetches the rest from other nodes.
+/// Copies locally available contents into the store, and fetches the rest from other nodes.
 async fn fill(node: &Node, wanted: &Contents) -> Result<(), String> {
     let (here, all) = (node.clone(), wanted.clone());
     let missing = scheduling::run_ordinary(move || copy(&here, &all)).await;
@@ -131,18 +131,18 @@ async fn fill(node: &Node, wanted: &Contents) -> Result<(), String> {
     match first {
         None => Ok(()),
         Some(first) if count == 1 => Err(first),
-        Some(first) => Err(format!("{first}; and others, {count} in all")),
+        Some(first) => Err(format!("{first} ({count} files were missing on this node)")),
     }
 }
 
-/// Copies the contents that are here into the store; returns those that are not here.
+/// Copies locally available contents into the store, and returns the missing ones.
 fn copy(node: &Node, wanted: &Contents) -> Result<Vec<(ContentHash, AbsolutePath)>, String> {
     let store = store(node).map_err(|error| error.to_string())?;
     let mut missing = Vec::new();
     for (hash, paths) in wanted.iter().filter(|(hash, _)| !store.has(hash)) {
         if disk_space::free_bytes(node.dir.path()).is_some_and(|free| free < LEFT_FREE) {
             return Err(format!(
-                "less than {} MiB are free for {}",
+                "less than {} MiB of disk space is free in {}",
                 LEFT_FREE >> 20,
                 node.dir.path().display()
             ));
@@ -154,16 +154,17 @@ fn copy(node: &Node, wanted: &Contents) -> Result<Vec<(ContentHash, AbsolutePath
     Ok(missing)
 }
 
-/// Copies a content from one of these paths; whether one of them still had it.
+/// Copies a file from one of these paths into the store. Returns whether any path still had the expected content.
 fn copy_from(store: &Store, hash: &ContentHash, paths: &BTreeSet<AbsolutePath>) -> bool {
     let is_here = |path: &AbsolutePath| {
-        // It may be another file by now, and is then looked for elsewhere.
+        // The file may have changed since. In that case the next path is tried.
         File::open(path.as_path()).is_ok_and(|mut file| store.put(hash, &mut file).is_ok())
     };
     paths.iter().any(is_here)
 }
 
-/// Copies a content that another node asks for, if it is here and was not copied yet: with a new baseline all nodes begin at once.
+/// Copies a file that another node requests into the store, if that has not happened yet. All nodes start to retain a
+/// new baseline at the same time.
 pub(super) fn copy_now(node: &Node, store: &Store, hash: &ContentHash) {
     if !store.has(hash)
         && let Some(paths) = contents(&sets(&node.state())).get(hash)
@@ -181,6 +182,6 @@ async fn forget(node: &Node, wanted: Contents) {
         store(&node)?.retain_only(&wanted, UNWANTED)
     });
     if let Ok(Err(error)) = done.await {
-        tracing::warn!(%error, "components that nobody wants any more stay");
+        tracing::warn!(%error, "could not remove unreferenced components from the file store");
     }
 }

@@ -1,14 +1,14 @@
-//! The database of rpm is corrected for replaced files, as far as it can be.
+//! Updates the rpm database to match replaced files, where possible.
 //!
-//! rpm makes no package file out of an installed package. So it is brought to say what it said before only if somebody
-//! has kept that file, because a bundle had brought it. Else the command is told that does so. The files come back in
-//! any case, and all of them, not only those on which resources stand: before rpm replaces a package, what that had is
-//! noted, for this rollout (`journal`) and for a later one (`replaced_files`).
+//! rpm cannot repack an installed package. An earlier version can therefore be reinstalled only if a node has retained
+//! its package file from a bundle. Otherwise the administrator is given the command to run. The files are restored in
+//! either case, including those that no resource depends on: before rpm replaces a package, its files are recorded for
+//! this rollout (`journal`) and for later ones (`replaced_files`).
 //!
-//! It follows that rpm may say the right version of a package whose files went back without it. So a package that is
-//! kept is installed again whenever a file of it is to be put right.
+//! As a result, rpm may list the correct version of a package whose files were rolled back without rpm. A retained
+//! package is therefore reinstalled whenever one of its files needs repair.
 //!
-//! rpm has a lock of its own, and the guard of this project does not watch it.
+//! rpm takes its own lock, and the Steadfast guard does not cover rpm.
 
 use super::{journal, package_files, repair, replaced_files};
 use crate::Node;
@@ -25,10 +25,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// So long rpm may take, and wait for another one: scripts of packages restart services.
+/// The timeout of rpm, including the wait for another rpm process. It is long because package scripts restart services.
 const INSTALL_MAX: Duration = Duration::from_secs(300);
 
-/// A package that is to be there, what rpm says instead, and the file that brings it, if one is kept.
+/// A required package version, the version that rpm lists, and the retained package file, if there is one.
 struct WantedPackage {
     package: PackageVersion,
     installed: Option<PackageVersion>,
@@ -41,59 +41,59 @@ impl WantedPackage {
     }
 }
 
-/// Has rpm install the validated versions; returns what failed, in sentences.
+/// Installs the validated versions with rpm. Returns a message for each failure.
 pub(super) fn install_validated(
     node: &Node,
     store: &Store,
     journal: &mut RolloutJournal,
-    mends: &BTreeMap<AbsolutePath, Mend>,
+    repairs: &BTreeMap<AbsolutePath, Mend>,
 ) -> BTreeSet<String> {
     let packages =
-        package_files::packages_to_repair(mends, PackageScheme::Rpm).into_iter().map(|(_, package)| package);
+        package_files::packages_to_repair(repairs, PackageScheme::Rpm).into_iter().map(|(_, package)| package);
     let packages: BTreeSet<PackageVersion> = packages.collect();
     if packages.is_empty() {
         return BTreeSet::new();
     }
     let Some(rpm) = Rpm::find(Path::new("/")) else {
         return BTreeSet::from([format!(
-            "{} has no database of rpm, which was to say that packages are installed; their files are right",
+            "{} has no rpm database in which to register the packages, but their files are correct",
             node.name()
         )]);
     };
     let mut wanted = wanted(node, &rpm, packages);
-    wanted.retain(|it| !it.is_installed() || it.file.is_some());
-    match wanted.iter().try_for_each(|it| prepare(node.dir.path(), &rpm, store, journal, it)) {
+    wanted.retain(|entry| !entry.is_installed() || entry.file.is_some());
+    match wanted.iter().try_for_each(|entry| prepare(node.dir.path(), &rpm, store, journal, entry)) {
         Ok(()) => install(node, &rpm, &wanted),
-        Err(why) => BTreeSet::from([format!("rpm on {} was not asked for anything: {why}", node.name())]),
+        Err(why) => BTreeSet::from([format!("rpm was not run on {}: {why}", node.name())]),
     }
 }
 
-/// Has rpm install the versions from before the rollout again, as far as they are kept.
+/// Reinstalls the versions from before the rollout with rpm, if their package files are retained.
 pub(super) fn install_former(node: &Node, journal: &RolloutJournal) -> BTreeSet<String> {
     let before = journal.packages.values().flatten().filter(|package| package.scheme == PackageScheme::Rpm);
     let before: BTreeSet<PackageVersion> = before.cloned().collect();
     let Some(rpm) = Rpm::find(Path::new("/")).filter(|_| !before.is_empty()) else { return BTreeSet::new() };
     let mut wanted = wanted(node, &rpm, before);
-    wanted.retain(|it| !it.is_installed());
+    wanted.retain(|entry| !entry.is_installed());
     install(node, &rpm, &wanted)
 }
 
 fn wanted(node: &Node, rpm: &Rpm, packages: BTreeSet<PackageVersion>) -> Vec<WantedPackage> {
     let all = rpm.installed_versions(&packages.iter().map(|package| package.name.as_str()).collect());
     let mut kept = package_files::all(node.dir.path());
-    let one = |package: PackageVersion| {
+    let resolve = |package: PackageVersion| {
         let file = kept.remove(&package);
-        let versions: Vec<&PackageVersion> = all.iter().filter(|it| it.name == package.name).collect();
-        // A kernel replaces no other one.
+        let versions: Vec<&PackageVersion> = all.iter().filter(|version| version.name == package.name).collect();
+        // Kernels are installed side by side and do not replace each other.
         let is_kernel = versions.len() > 1 || file.as_ref().is_some_and(|file| rpm.is_side_by_side(file));
         let replaced = versions.last().filter(|_| !is_kernel);
-        let installed = versions.iter().find(|it| ***it == package).or(replaced).map(|it| (**it).clone());
+        let installed = versions.iter().find(|version| ***version == package).or(replaced).map(|version| (**version).clone());
         WantedPackage { package, installed, file }
     };
-    packages.into_iter().map(one).collect()
+    packages.into_iter().map(resolve).collect()
 }
 
-/// Notes what will be replaced. What no package file brings back is put in place here.
+/// Journals the files that will be replaced. Directly restores the files that no retained package file provides.
 fn prepare(
     data_dir: &Path,
     rpm: &Rpm,
@@ -103,7 +103,7 @@ fn prepare(
 ) -> Result<(), String> {
     let WantedPackage { package, installed, file } = wanted;
     journal.packages.entry(package.name.clone()).or_insert(installed.clone());
-    // A package that was not installed before stays when a node goes back.
+    // A package that was not installed before remains installed after a rollback.
     let Some(installed) = installed else { return journal::write(data_dir, journal) };
     if let Some(file) = file {
         let replaced = replaced(rpm, &package.name, file)?;
@@ -124,29 +124,29 @@ fn prepare(
     let Some(mut former) = replaced_files::of_package(data_dir, package) else {
         return journal::write(data_dir, journal);
     };
-    // Configuration files may have been changed since.
+    // Configuration files may have been edited since then.
     let configuration = rpm.configuration(&package.name).map_err(|error| error.to_string())?;
     former.files.retain(|path, _| !configuration.contains(path.as_path()));
     journal::note(data_dir, journal, store, former.files.keys())?;
     repair::put(store, former.files.iter().map(|(path, before)| (path, journal::piece(before))))
 }
 
-/// The files of an installed package, and those that its next version brings.
+/// Returns the files of an installed package, and those of the package file `next`.
 fn replaced(rpm: &Rpm, name: &str, next: &Path) -> Result<BTreeSet<AbsolutePath>, String> {
-    let said = |error: &dyn std::fmt::Display| format!("{}: {error}", next.display());
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", next.display());
     let mut paths = rpm.files(name).map_err(|error| error.to_string())?;
-    let mut file = File::open(next).map_err(|error| said(&error))?;
-    if let Archive::Rpm(next) = Archive::read(&mut file).map_err(|error| said(&error))? {
+    let mut file = File::open(next).map_err(|error| with_path(&error))?;
+    if let Archive::Rpm(next) = Archive::read(&mut file).map_err(|error| with_path(&error))? {
         paths.extend(next.paths().map(Path::to_owned));
     }
     let links = RootLinks::read(Path::new("/"));
-    let is_folder = |path: &PathBuf| path.symlink_metadata().is_ok_and(|found| found.is_dir());
-    let files = paths.into_iter().filter(|path| !is_folder(path)).map(|path| links.resolved(&path));
+    let is_dir = |path: &PathBuf| path.symlink_metadata().is_ok_and(|found| found.is_dir());
+    let files = paths.into_iter().filter(|path| !is_dir(path)).map(|path| links.resolved(&path));
     Ok(files.filter_map(|path| path.to_str()?.parse().ok()).collect())
 }
 
-/// What went back without rpm, and is not replaced: rpm knows nothing of it, and would leave it there. Only what has stayed
-/// as it was, and belongs to nobody.
+/// Returns the files that were restored without rpm and that the new package does not replace. rpm does not know them
+/// and would leave them behind. Only files that are unchanged and belong to no package are included.
 fn left(
     former: impl Iterator<Item = RolloutJournal>,
     replaced: &BTreeSet<AbsolutePath>,
@@ -163,15 +163,15 @@ fn left(
     Ok(left)
 }
 
-/// Installs the packages that are kept; returns remarks about the rest.
+/// Installs the retained packages. Returns remarks about the others.
 fn install(node: &Node, rpm: &Rpm, wanted: &[WantedPackage]) -> BTreeSet<String> {
-    let by_hand = wanted.iter().filter(|it| it.file.is_none()).map(|it| by_hand(node, it));
-    let mut remarks: BTreeSet<String> = by_hand.collect();
-    let files: Vec<PathBuf> = wanted.iter().filter_map(|it| it.file.clone()).collect();
+    let manual = wanted.iter().filter(|entry| entry.file.is_none()).map(|entry| by_hand(node, entry));
+    let mut remarks: BTreeSet<String> = manual.collect();
+    let files: Vec<PathBuf> = wanted.iter().filter_map(|entry| entry.file.clone()).collect();
     if !files.is_empty()
         && let Err(error) = rpm.install(&files, INSTALL_MAX)
     {
-        remarks.insert(format!("rpm on {} does not say yet what was validated: {error}", node.name()));
+        remarks.insert(format!("rpm on {} could not install the validated versions: {error}", node.name()));
     }
     remarks
 }
@@ -179,11 +179,11 @@ fn install(node: &Node, rpm: &Rpm, wanted: &[WantedPackage]) -> BTreeSet<String>
 fn by_hand(node: &Node, wanted: &WantedPackage) -> String {
     let PackageVersion { name, version, .. } = &wanted.package;
     let is_newer =
-        |is: &PackageVersion| baselines::compare::packages(&wanted.package, is) == Some(Ordering::Greater);
+        |installed: &PackageVersion| baselines::compare::packages(&wanted.package, installed) == Some(Ordering::Greater);
     let command = if wanted.installed.as_ref().is_some_and(is_newer) { "downgrade" } else { "install" };
     format!(
-        "rpm on {} says that another version of {name} is installed than {version} (no node has kept its file); what \
-         was validated of it is in place: `dnf {command} {name}-{version}`, or `rpm --upgrade --oldpackage FILE`",
+        "rpm on {} lists a version of {name} other than {version} (no node has the package file), but the validated \
+         files are in place; run `dnf {command} {name}-{version}` or `rpm --upgrade --oldpackage FILE`",
         node.name()
     )
 }

@@ -1,15 +1,15 @@
-//! This node's turn: one stage after the other, each of which can be begun again.
+//! Runs this node's turn in a rollout, stage by stage. Every stage can be restarted.
 //!
-//! | Stage | What is done | What may fail |
+//! | Stage | Action | Possible failures |
 //! |---|---|---|
-//! | preparing | files that this node lacks are fetched; nobody may be installing | nobody has a file |
-//! | draining | what runs here moves away | a group does not stop |
-//! | applying | files are put in place, and everything is read again | a mount, a full disk |
-//! | restarting | monitors that go on with replaced files are replaced | |
-//! | probing | what was not usable is loaded, and has to be usable | a plug-in that still cannot be loaded |
-//! | rolling back | what was there before is put back | as applying |
+//! | preparing | waits for running installations, and fetches missing files | no node has a file |
+//! | draining | waits for the groups to move away | a group does not stop |
+//! | applying | replaces files, and rescans all components | a mount, a full disk |
+//! | restarting | replaces resource monitors that still use old files | |
+//! | probing | loads the resource types that were unusable | a plug-in still cannot be loaded |
+//! | rolling back | restores the previous files | as for applying |
 //!
-//! Whether the node has proven itself after that is its leader's to say, who sees what becomes of what it starts.
+//! The leader then decides whether the node is verified, because it sees the results of the groups it starts there.
 
 use super::{fetch, journal, package_files, packages, repair, stale_processes, store};
 use crate::Node;
@@ -28,30 +28,30 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Between two looks at whether it is this node's turn.
+/// The interval between checks of whether it is this node's turn.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// A daemon that has just been started knows after this time which files its resources need.
+/// The time that a newly started daemon has to determine which files its resources depend on.
 const LEARNS_WITHIN: Duration = Duration::from_secs(10);
 
-/// So long what runs here may take to leave: some databases need minutes to stop.
+/// The time that groups have to leave this node. Some databases need minutes to stop.
 const DRAIN_MAX: Duration = Duration::from_secs(900);
 
-/// Mending one thing may show another: what a shadowed library hid, what a replaced script calls.
+/// One repair can reveal another difference, such as the dependencies of a shadowed library or a replaced script.
 const ROUNDS: usize = 4;
 
-/// So long what was not usable may take until it is.
+/// The time that unusable resource types have to become usable.
 const USABLE_MAX: Duration = Duration::from_secs(60);
 
 /// The result of a stage.
 enum StageResult {
-    /// It is done.
+    /// The stage is complete.
     Passed { tries: BTreeSet<GroupName>, remarks: BTreeSet<String> },
-    /// There is nothing to be done on this node.
+    /// This node needs no changes.
     Nothing,
-    /// It is looked at again; why not now.
+    /// The stage must be retried later, for this reason.
     Waits(String),
-    /// It cannot be done; why.
+    /// The stage failed for this reason.
     Failed(String),
 }
 
@@ -71,7 +71,7 @@ struct Turn {
     since: Instant,
 }
 
-/// Takes this node's turns, for ever.
+/// Runs this node's turns in rollouts. Never returns.
 pub async fn take_turns(node: Node) {
     let mut begun: Option<(RolloutTurn, Instant)> = None;
     loop {
@@ -83,7 +83,7 @@ pub async fn take_turns(node: Node) {
             continue;
         };
         if !node.can_write() {
-            node.rollouts.set_turn(Some("it waits for a majority".to_owned()));
+            node.rollouts.set_turn(Some("waiting for quorum".to_owned()));
             continue;
         }
         let since = match &begun {
@@ -96,12 +96,12 @@ pub async fn take_turns(node: Node) {
     }
 }
 
-/// The turn of this node, if it has one, and has something to do in it.
+/// Returns the current turn if it belongs to this node and the node has work to do in it.
 fn own_turn(node: &Node, state: &ClusterState) -> Option<(NodeId, RolloutRecord, RolloutTurn)> {
     let id = node.id()?;
     let rollout = state.rollout.as_ref().filter(|rollout| !rollout.is_over())?;
     let turn = rollout.turn.as_ref().filter(|turn| turn.node == id && turn.stage != RolloutStage::Soaking)?;
-    // A failed step back is tried again when a person resumes the rollout.
+    // A failed rollback is retried only when an administrator resumes the rollout.
     let is_stuck = matches!(rollout.state, model::stored::RolloutState::Failed { .. });
     (!is_stuck).then(|| (id, rollout.clone(), turn.clone()))
 }
@@ -130,12 +130,12 @@ impl Turn {
                 RolloutChange::Fail { node, failure: RolloutFailure { stage, reason } }
             }
         };
-        // The activity of this stage is over, and must not be shown beside the next one.
+        // Clear the activity, so that it is not shown with the next stage.
         self.node.rollouts.set_turn(None);
         let command = Command::AdvanceRollout { rollout: self.rollout.id, change };
         if let Err(problem) = self.node.write(Actor::Node(self.node.name().clone()), command).await {
-            // The stage is begun again, or somebody has decided otherwise.
-            tracing::warn!(%problem, %stage, "the result of a stage could not be recorded");
+            // Either the stage runs again, or the rollout has been changed in the meantime.
+            tracing::warn!(%problem, %stage, "could not record the result of a rollout stage");
             sleep(LOOK).await;
         }
     }
@@ -144,28 +144,29 @@ impl Turn {
         self.node.rollouts.set_turn(Some(activity.into()));
     }
 
-    /// The baseline that this node is brought to.
+    /// Returns the target baseline of the rollout.
     fn target(&self) -> Result<Arc<VerifiedBaseline>, String> {
         let signed = self.rollout.target.as_ref().or(self.state.baselines.last());
-        verified_baseline(&self.state, signed.ok_or("nothing was validated")?)
+        verified_baseline(&self.state, signed.ok_or("no baseline has been captured")?)
     }
 
-    /// The repairs that are needed now.
+    /// Rescans the components, and returns the repairs that are still needed.
     async fn mends(&self, target: &VerifiedBaseline) -> Result<BTreeMap<AbsolutePath, Mend>, String> {
-        // From applying on the node is measured by the target, and what only that has is looked at a moment later.
+        // From the applying stage on, the node is compared with the target. Wait until the observer has switched to
+        // it, so that files that occur only in the target are scanned too.
         let generation = Some(target.baseline.generation.0);
         while self.stage > RolloutStage::Draining && self.node.components.baseline_generation() != generation
         {
             sleep(LOOK).await;
         }
-        let seen = self.everything_read().await.ok_or("nobody looks after components here")?;
-        // A node in maintenance has to agree in all files.
+        let seen = self.everything_read().await.ok_or("components are not monitored on this node")?;
+        // A node in maintenance must match the baseline in every file.
         let record = self.state.nodes.get(&self.id);
         let everything = record.is_some_and(|record| record.readiness.maintenance);
         Ok(seen.mends(&target.baseline, self.node.name(), everything))
     }
 
-    /// Has everything read anew. A daemon that has just been started learns within moments which files there are.
+    /// Rescans all components. Retries while a newly started daemon is still determining which files to monitor.
     async fn everything_read(&self) -> Option<Arc<Observation>> {
         for _ in 0..LEARNS_WITHIN.as_millis() / LOOK.as_millis() {
             if let Some(seen) = self.node.components.rescan().await {
@@ -177,39 +178,42 @@ impl Turn {
     }
 
     async fn prepare(&self) -> Result<StageResult, String> {
-        if let Some(who) = blocking(|| lock::holder(Path::new("/"))).await? {
-            return Ok(StageResult::Waits(format!("it waits for {who} to finish installing")));
+        if let Some(holder) = blocking(|| lock::holder(Path::new("/"))).await? {
+            return Ok(StageResult::Waits(format!("waiting for {holder} to finish installing")));
         }
         let unfinished = blocking(|| lock::interrupted(Path::new("/"))).await?;
         if let Some(package) = unfinished.map_err(|error| error.to_string())?.first() {
             return Err(format!(
-                "an installation was broken off: {package} is not complete; on {}: `dpkg --configure -a`",
+                "the installation of {package} was interrupted; run `dpkg --configure -a` on {}",
                 self.node.name()
             ));
         }
         let target = self.target()?;
-        let mends = self.mends(&target).await?;
-        if mends.is_empty() {
+        let repairs = self.mends(&target).await?;
+        if repairs.is_empty() {
             return Ok(StageResult::Nothing);
         }
         let store = store(&self.node).map_err(|error| error.to_string())?;
-        let wanted = mends.iter().filter_map(|(path, mend)| match &mend.put.as_ref()?.content {
+        let wanted = repairs.iter().filter_map(|(path, change)| match &change.put.as_ref()?.content {
             Content::Blake3(hash) => Some((path, *hash)),
             Content::Link(_) => None,
         });
         let lacking: Vec<_> = wanted.filter(|(_, hash)| !store.has(hash)).collect();
-        for (at, (path, hash)) in lacking.iter().enumerate() {
-            self.set_activity(format!("it fetches file {} of {}: {path}", at + 1, lacking.len()));
+        for (index, (path, hash)) in lacking.iter().enumerate() {
+            self.set_activity(format!("fetching file {} of {}: {path}", index + 1, lacking.len()));
             fetch::fetch(&self.node, *hash).await.map_err(|why| {
-                format!("{path} cannot be had: {why}; install its package on one node, then `steadfast rollout resume`")
+                format!(
+                    "could not fetch {path}: {why}; install its package on one node, then run \
+                     `steadfast rollout resume`"
+                )
             })?;
         }
         let node = self.node.clone();
-        for package in blocking(move || package_files::lacking(&node, &mends)).await? {
-            self.set_activity(format!("it fetches the package {} {}", package.name, package.version));
-            // Its files are there, and matter more: a wrong version in the package database is reported at the end.
+        for package in blocking(move || package_files::lacking(&node, &repairs)).await? {
+            self.set_activity(format!("fetching package {} {}", package.name, package.version));
+            // Not fatal: the files are available. A wrong version in the package database is reported at the end.
             if let Err(why) = packages::fetch_package(&self.node, &package).await {
-                tracing::info!(%why, package = package.name, "no node has kept a package");
+                tracing::info!(%why, package = package.name, "no node has the package file");
             }
         }
         Ok(StageResult::passed())
@@ -219,25 +223,25 @@ impl Turn {
         if self.node.is_idle() {
             return StageResult::passed();
         }
-        let has = |(name, group): (&GroupName, &GroupRecord)| {
+        let owned_here = |(name, group): (&GroupName, &GroupRecord)| {
             group.copies.contains_key(&self.id).then(|| name.clone())
         };
-        let Some(group) = self.state.groups.iter().find_map(has) else {
-            return StageResult::Waits("what runs here moves away".to_owned());
+        let Some(group) = self.state.groups.iter().find_map(owned_here) else {
+            return StageResult::Waits("waiting for resources to leave the node".to_owned());
         };
         if self.since.elapsed() > DRAIN_MAX {
             let minutes = DRAIN_MAX.as_secs() / 60;
             return StageResult::Failed(format!(
-                "group {group} has not left within {minutes} minutes; `steadfast explain {group}` says why"
+                "group {group} did not leave the node within {minutes} minutes; run `steadfast explain {group}`"
             ));
         }
-        StageResult::Waits(format!("group {group} moves away"))
+        StageResult::Waits(format!("waiting for group {group} to leave the node"))
     }
 
-    /// The package managers are kept out as long as this is held.
+    /// Takes the dpkg lock, which excludes package managers. The inner `Err` means that one is running.
     async fn lock(&self) -> Result<Result<Option<Held>, StageResult>, String> {
-        if let Some(who) = blocking(|| lock::holder_of_rpm(Path::new("/"))).await? {
-            return Ok(Err(StageResult::Waits(format!("it waits for {who} to finish installing"))));
+        if let Some(holder) = blocking(|| lock::holder_of_rpm(Path::new("/"))).await? {
+            return Ok(Err(StageResult::Waits(format!("waiting for {holder} to finish installing"))));
         }
         if !Path::new("/var/lib/dpkg").exists() {
             return Ok(Ok(None));
@@ -246,9 +250,9 @@ impl Turn {
         if let Some(held) = taken {
             return Ok(Ok(Some(held)));
         }
-        let who = blocking(|| lock::holder(Path::new("/"))).await?;
-        let who = who.map_or_else(|| "a package manager".to_owned(), |who| who.to_string());
-        Ok(Err(StageResult::Waits(format!("it waits for {who} to finish installing"))))
+        let holder = blocking(|| lock::holder(Path::new("/"))).await?;
+        let holder = holder.map_or_else(|| "a package manager".to_owned(), |holder| holder.to_string());
+        Ok(Err(StageResult::Waits(format!("waiting for {holder} to finish installing"))))
     }
 
     async fn apply(&self) -> Result<StageResult, String> {
@@ -259,54 +263,54 @@ impl Turn {
         };
         let (mut tries, mut remarks) = (BTreeSet::new(), BTreeSet::new());
         for _ in 0..ROUNDS {
-            self.set_activity("it reads its components");
-            let mends = self.mends(&target).await?;
-            if mends.is_empty() {
+            self.set_activity("scanning components");
+            let repairs = self.mends(&target).await?;
+            if repairs.is_empty() {
                 tries.extend(self.touched(&target));
                 return Ok(StageResult::Passed { tries, remarks });
             }
-            self.set_activity(match mends.len() {
-                1 => "it puts a file in place".to_owned(),
-                count => format!("it puts {count} files in place"),
+            self.set_activity(match repairs.len() {
+                1 => "replacing 1 file".to_owned(),
+                count => format!("replacing {count} files"),
             });
-            let resources = mends.values().flat_map(|mend| &mend.resources);
-            tries.extend(resources.filter_map(|it| it.split_once('/')?.0.parse::<GroupName>().ok()));
+            let resources = repairs.values().flat_map(|change| &change.resources);
+            tries.extend(resources.filter_map(|path| path.split_once('/')?.0.parse::<GroupName>().ok()));
             let (node, rollout) = (self.node.clone(), self.rollout.id);
             let (lock, done) = blocking(move || {
-                let done = repair::repair(&node, held.as_mut(), rollout, &mends);
+                let done = repair::repair(&node, held.as_mut(), rollout, &repairs);
                 (held, done)
             })
             .await?;
             held = lock;
             remarks.extend(done?);
         }
-        let mends = self.mends(&target).await?;
-        let still = mends.keys().next().map_or_else(String::new, ToString::to_string);
-        Err(format!("{still} does not stay as it was validated; something else changes it"))
+        let repairs = self.mends(&target).await?;
+        let path = repairs.keys().next().map_or_else(String::new, ToString::to_string);
+        Err(format!("{path} still differs from the baseline after repair; another process is changing it"))
     }
 
-    /// The groups that stand on what this rollout has replaced here, also before this life of the daemon.
+    /// Returns the groups that depend on files replaced here by this rollout, including by earlier incarnations.
     fn touched(&self, target: &VerifiedBaseline) -> BTreeSet<GroupName> {
         let journal = journal::load(self.node.dir.path(), self.rollout.id);
         let Some(known) = self.node.components.observation() else { return BTreeSet::new() };
-        let stands_on_it = |(_, subject): &(&String, &String)| {
+        let is_affected = |(_, subject): &(&String, &String)| {
             let subject = target.baseline.subjects.get(*subject);
             subject.is_some_and(|subject| subject.files.iter().any(|path| journal.files.contains_key(path)))
         };
-        let resources = known.job.resources.iter().filter(stands_on_it);
+        let resources = known.job.resources.iter().filter(is_affected);
         resources.filter_map(|(path, _)| path.split_once('/')?.0.parse().ok()).collect()
     }
 
     async fn restart(&self) -> StageResult {
         let replaced: BTreeSet<AbsolutePath> =
             journal::load(self.node.dir.path(), self.rollout.id).files.into_keys().collect();
-        let look = replaced.clone();
-        let Ok(found) = blocking(move || stale_processes::find(&look)).await else {
+        let paths = replaced.clone();
+        let Ok(found) = blocking(move || stale_processes::find(&paths)).await else {
             return StageResult::passed();
         };
         let own = self.node.replace_monitors(found.iter().map(|stale| stale.process).collect()).await;
         let others: Vec<inventory::Stale> =
-            found.into_iter().filter(|it| !own.contains(&it.process)).collect();
+            found.into_iter().filter(|stale| !own.contains(&stale.process)).collect();
         StageResult::Passed { tries: BTreeSet::new(), remarks: stale_processes::remarks(&self.node, &others) }
     }
 
@@ -315,7 +319,7 @@ impl Turn {
         let tries = turn.map(|turn| turn.tries.clone()).unwrap_or_default();
         let groups = self.state.spec.groups.iter().filter(|group| tries.contains(&group.name));
         let kinds: BTreeSet<TypeName> =
-            groups.flat_map(|it| &it.resources).map(|it| it.kind.clone()).collect();
+            groups.flat_map(|group| &group.resources).map(|resource| resource.kind.clone()).collect();
         let Some(why) = self.node.unusable_type(kinds).await else { return Ok(StageResult::passed()) };
         if self.since.elapsed() > USABLE_MAX {
             return Err(why);
@@ -328,14 +332,14 @@ impl Turn {
             Ok(held) => held,
             Err(waits) => return Ok(waits),
         };
-        self.set_activity("it puts back what was there before");
+        self.set_activity("restoring the previous files");
         let (node, rollout) = (self.node.clone(), self.rollout.id);
         let remarks = blocking(move || repair::put_back(&node, held.as_mut(), rollout)).await??;
         Ok(StageResult::Passed { tries: BTreeSet::new(), remarks })
     }
 }
 
-/// Runs work that may wait for a disk on a thread of its own.
+/// Runs work that can block on disk I/O on a separate thread.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    scheduling::run_ordinary(work).await.map_err(|error| format!("a defect: {error}"))
+    scheduling::run_ordinary(work).await.map_err(|error| format!("internal error: {error}"))
 }
