@@ -1,8 +1,8 @@
-//! What this node has acknowledged to others, in a file that lasts as long as the machine runs.
+//! Records the position that this node has acknowledged to other nodes, in a file that lasts until the next reboot.
 //!
-//! The cluster database compares itself with it when it is opened, and so notices that it is an older copy. The file is
-//! written for every change of the database. So it belongs in a folder in memory, and is written in place: one short
-//! write, which the end of this process cannot interrupt.
+//! When the cluster database is opened, it compares its position with this record to detect that it is an older copy.
+//! The file is written on every change of the database, so it belongs in a memory-backed directory. It is updated in
+//! place with one short write, which the termination of this process cannot interrupt.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _};
@@ -10,10 +10,10 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use store::engine::PositionNote;
 
-/// Bytes in front of the record that say how long it is.
+/// The size of the big-endian length prefix, in bytes.
 const LENGTH: usize = 4;
 
-/// The file.
+/// The file that holds the acknowledged position.
 #[derive(Debug)]
 pub struct AcknowledgedFile {
     path: PathBuf,
@@ -21,13 +21,13 @@ pub struct AcknowledgedFile {
 }
 
 impl AcknowledgedFile {
-    /// Opens the file, or makes it with its folder.
+    /// Opens the file, and creates it and its directory if necessary.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The directory or the file cannot be created or opened.
     pub fn open(path: &Path) -> io::Result<Self> {
-        if let Some(folder) = path.parent() {
-            DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        if let Some(dir) = path.parent() {
+            DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         }
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
@@ -38,10 +38,10 @@ impl AcknowledgedFile {
 impl PositionNote for AcknowledgedFile {
     fn read(&self) -> Option<Vec<u8>> {
         let mut content = Vec::new();
-        // From its beginning: everything is written at fixed places.
+        // Read from the start of the file: every write is at a fixed offset.
         let read = File::open(&self.path).and_then(|mut file| file.read_to_end(&mut content));
         if let Err(error) = read {
-            tracing::warn!(file = %self.path.display(), %error, "what was acknowledged is not known");
+            tracing::warn!(file = %self.path.display(), %error, "could not read the acknowledged position");
         }
         let (length, record) = content.split_at_checked(LENGTH)?;
         let length = u32::from_be_bytes(length.try_into().ok()?);
@@ -52,7 +52,7 @@ impl PositionNote for AcknowledgedFile {
         let Ok(length) = u32::try_from(record.len()) else { return };
         let content = [&length.to_be_bytes(), record].concat();
         if let Err(error) = self.file.write_all_at(&content, 0) {
-            tracing::warn!(file = %self.path.display(), %error, "what was acknowledged was not noted");
+            tracing::warn!(file = %self.path.display(), %error, "could not write the acknowledged position");
         }
     }
 }
@@ -72,6 +72,6 @@ mod tests {
             assert_eq!(AcknowledgedFile::open(&path).unwrap().read().as_deref(), Some(record));
         }
         std::fs::write(&path, [0, 0, 0, 9, 1]).unwrap();
-        assert_eq!(file.read(), None, "cut");
+        assert_eq!(file.read(), None, "truncated record");
     }
 }

@@ -1,28 +1,28 @@
-//! A database file beside the cluster's: useful, but never worth keeping a node from starting.
+//! Opens database files other than the cluster database. Damage to them must never prevent a node from starting.
 //!
-//! A file that cannot be read is set aside, where people can look at it, and a new one begun.
+//! An unreadable file is renamed, so that it can be inspected, and a new file is created.
 
 use redb::{Database, WriteTransaction};
 use std::path::Path;
 
-/// A file that was set aside.
+/// A damaged file that was renamed.
 #[derive(Debug)]
 pub(crate) struct SetAside {
-    /// The file.
+    /// The original path.
     pub(crate) path: String,
-    /// Where it is now.
+    /// The new path.
     pub(crate) aside: String,
-    /// The problem.
+    /// The error that occurred when the file was opened.
     pub(crate) problem: String,
 }
 
-/// Opens a file, or makes it; `prepare` opens its tables. What is read there is found damaged here.
+/// Opens or creates a database. `prepare` opens its tables, so damage in the data that it reads is detected here.
 pub(crate) fn open(
     path: &Path,
     cache_bytes: usize,
     prepare: impl Fn(&WriteTransaction) -> Result<(), redb::Error> + std::panic::RefUnwindSafe,
 ) -> Result<Database, redb::Error> {
-    // redb may assert where a file was damaged by hand; such a file must not take the daemon with it.
+    // redb can panic on a manually damaged file, which must not crash the daemon.
     let open = || -> Result<Database, redb::Error> {
         let database = Database::builder().set_cache_size(cache_bytes).create(path)?;
         let transaction = database.begin_write()?;
@@ -31,13 +31,13 @@ pub(crate) fn open(
         Ok(database)
     };
     std::panic::catch_unwind(open)
-        .unwrap_or_else(|_| Err(redb::Error::Corrupted("its pages contradict each other".to_owned())))
+        .unwrap_or_else(|_| Err(redb::Error::Corrupted("the database pages are inconsistent".to_owned())))
 }
 
-/// Opens a file, and where it is damaged, sets it aside and begins a new one.
+/// Opens a database. If the file is damaged, renames it and creates a new one.
 ///
 /// # Errors
-/// If a new one cannot be made either, or somebody else has the file.
+/// A new file cannot be created, or the database is already open.
 pub(crate) fn open_or_begin(
     path: &Path,
     open: impl Fn(&Path) -> Result<Database, redb::Error>,

@@ -1,14 +1,14 @@
-//! The clocks and the randomness of this machine, as values for the pure crates.
+//! Reads this machine's clocks and random number generator, to provide values for the crates that do no I/O.
 
 use model::{Moment, Timestamp};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Waits for one period. All periodic tasks wait with this, so that they wake the processor together.
+/// Waits for one period. All periodic tasks use this function, so that their CPU wake-ups coincide.
 pub use store::engine::beat;
 
-/// CLOCK_BOOTTIME: monotone, and it goes on during suspend, which CLOCK_MONOTONIC does not.
+/// Reads `CLOCK_BOOTTIME`, which is monotonic and, unlike `CLOCK_MONOTONIC`, advances during suspend.
 #[must_use]
 pub fn moment() -> Moment {
     let now = clock_gettime(ClockId::Boottime);
@@ -24,14 +24,14 @@ pub fn wall() -> Timestamp {
     Timestamp::from_unix_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Random bytes for ids and secrets.
+/// Returns random bytes for IDs and secrets.
 ///
 /// # Panics
-/// If the kernel has no randomness to give: nothing secret can be made then, and going on with
-/// predictable keys would be worse than stopping.
+/// If the kernel cannot provide random bytes. No secret can be generated then, and continuing with predictable keys
+/// would be worse than stopping.
 #[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut out = [0; N];
-    SystemRandom::new().fill(&mut out).expect("the kernel gives random bytes");
+    SystemRandom::new().fill(&mut out).expect("the kernel provides random bytes");
     out
 }

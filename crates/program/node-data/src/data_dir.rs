@@ -1,4 +1,4 @@
-//! The data directory: one daemon at a time, files that are whole or absent.
+//! The data directory. One daemon at a time locks it, and its files are written atomically.
 
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -6,43 +6,43 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// The data directory, held by this process until it is dropped.
+/// The data directory, locked by this process until the value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     _lock: File,
 }
 
-/// Why the data directory cannot be used.
+/// The reason why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another daemon has it.
+    /// Another daemon holds the lock.
     #[error(
-        "another Steadfast daemon{} already uses {}; two daemons must not share a data directory: \
-         stop that one, or give this one another `data_dir`",
+        "another Steadfast daemon{} is already using the data directory {}; daemons cannot share one, so \
+         stop the other daemon or configure a different `data_dir`",
         holder.map(|pid| format!(" (process {pid})")).unwrap_or_default(), path.display()
     )]
     InUse {
         /// The directory.
         path: PathBuf,
-        /// Its process id, where it can be read.
+        /// The PID of the other daemon, if it can be read.
         holder: Option<u32>,
     },
-    /// It cannot be made or opened.
+    /// The directory cannot be created or opened.
     #[error("cannot use the data directory {}: {source}; check `data_dir`, its owner and free space", path.display())]
     Io {
         /// The directory or file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
 impl DataDir {
-    /// Makes the directory if need be, and takes it for this process.
+    /// Creates the directory if necessary, and locks it for this process.
     ///
     /// # Errors
-    /// [`DataDirError`].
+    /// Another daemon holds the lock, or the directory cannot be created or opened.
     pub fn take(path: &Path) -> Result<Self, DataDirError> {
         let io = |source| DataDirError::Io { path: path.to_owned(), source };
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io)?;
@@ -60,56 +60,56 @@ impl DataDir {
             let _ = lock.read_to_string(&mut text);
             return Err(DataDirError::InUse { path: path.to_owned(), holder: text.trim().parse().ok() });
         }
-        // For people who look, and for the message above. A full disk must not keep us from starting.
+        // The PID is informational and is used in the error above. A full disk must not prevent startup.
         let _ = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()));
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    /// The directory.
+    /// The path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The cluster database.
+    /// The path of the cluster database.
     #[must_use]
     pub fn database(&self) -> PathBuf {
         self.path.join("cluster.redb")
     }
 
-    /// The event log.
+    /// The path of the event log.
     #[must_use]
     pub fn events(&self) -> PathBuf {
         self.path.join("events.redb")
     }
 
-    /// The record of plans.
+    /// The path of the plan record.
     #[must_use]
     pub fn plans(&self) -> PathBuf {
         self.path.join("plans.redb")
     }
 
-    /// The identity.
+    /// The path of the identity file.
     #[must_use]
     pub fn identity(&self) -> PathBuf {
         self.path.join("identity.json")
     }
 
-    /// Every incarnation that this directory has had.
+    /// The path of the file that lists the incarnations of this directory.
     #[must_use]
     pub fn incarnations(&self) -> PathBuf {
         self.path.join("incarnations.json")
     }
 
-    /// Moves what made this node a member into a directory of its own, so that it can join anew.
-    /// Nothing is deleted. Returns where it went.
+    /// Moves the cluster database and the identity into a subdirectory, so that the node can join a cluster again.
+    /// Nothing is deleted. Returns the path of the subdirectory.
     ///
     /// # Errors
-    /// Those of the file system; then nothing or a part was moved, and moving again completes it.
+    /// A file system operation failed. Some files may have been moved; another call completes the move.
     pub fn set_aside(&self, label: &str) -> io::Result<PathBuf> {
         let aside = self.path.join(format!("set-aside-{label}"));
         DirBuilder::new().recursive(true).mode(0o700).create(&aside)?;
-        // The identity goes last: as long as it is there, the node knows that it was a member.
+        // The identity is moved last: while it exists, the node knows that it was a member.
         for file in [self.database(), self.identity()] {
             match std::fs::rename(&file, aside.join(file.file_name().unwrap_or_default())) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

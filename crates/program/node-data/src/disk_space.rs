@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
-/// Below this many bytes the disk counts as nearly full. A snapshot, its predecessor and the log of a large cluster
-/// fit into it several times, so there is time to act.
+/// The disk counts as nearly full below this many free bytes. A snapshot, its predecessor and the log of a large
+/// cluster fit into this space several times, which leaves time to react.
 pub const NEARLY_FULL: u64 = 64 << 20;
 
-/// A database that stopped for want of space is opened again above this: enough for redb to grow
-/// its file and for some thousand changes, so that it does not stop again at once.
+/// A database that stopped because the disk was full is reopened above this many free bytes. That is enough for redb to
+/// grow its file and for a few thousand changes, so the database does not stop again immediately.
 const ENOUGH: u64 = 8 << 20;
 
-/// Between two looks while space is waited for.
+/// The interval between checks while waiting for free space.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Free space for this process, in bytes.
@@ -21,13 +21,13 @@ pub fn free_bytes(path: &Path) -> Option<u64> {
     Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Whether the next write of a database may fail. Until its file has to grow, the database itself notices nothing.
+/// Whether the next database write may fail. The database itself does not detect this until its file has to grow.
 #[must_use]
 pub fn is_full(path: &Path) -> bool {
     free_bytes(path).is_some_and(|free| free < ENOUGH)
 }
 
-/// Returns once there is space again.
+/// Waits until the disk is no longer full.
 pub async fn wait_for_space(path: &Path) {
     while is_full(path) {
         tokio::time::sleep(LOOK).await;

@@ -1,16 +1,15 @@
-//! This node's event log: durable, bounded, numbered without a gap.
+//! This node's event log: durable, bounded, and numbered without gaps.
 //!
-//! Raising an event never waits: it goes into a queue, and one thread writes what has gathered as
-//! one transaction. An event gets its number inside that transaction, so a number that was ever
-//! seen is on disk, the next one follows it, and `kill -9` at any point leaves no gap.
+//! Raising an event never blocks. Events are queued, and one thread writes each batch in one transaction. Sequence
+//! numbers are assigned inside that transaction, so every number that a reader has seen is on disk, and `kill -9` never
+//! leaves a gap.
 //!
-//! Events of the cluster database are raised by every node that applies the change; the log keeps
-//! the last recorded revision in the same transaction, so a change that is applied again after a
-//! restart is not recorded twice.
+//! Every node that applies a change of the cluster database raises its events. The log stores the last recorded
+//! revision in the same transaction, so a change that is applied again after a restart is not recorded twice.
 //!
-//! A log that cannot be written (full disk) keeps up to `MOST_WAITING` events in memory and
-//! writes them when it can; what is beyond that is counted and reported by event 20004. A log that
-//! cannot be read is set aside, and a new one begun: events must never keep a node from starting.
+//! While the log cannot be written (full disk), up to `PENDING_EVENTS_MAX` events are buffered in memory. Further
+//! events are dropped, counted, and reported by event 20004. An unreadable log is renamed and replaced with a new one,
+//! because the event log must never prevent a node from starting.
 
 mod disk;
 mod journal;
@@ -27,14 +26,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{broadcast, oneshot};
 
-/// How many events a node keeps. At a few hundred bytes each this is some ten megabytes, and
-/// years of an ordinary cluster's life.
+/// The number of events that a node retains. At a few hundred bytes each, that is about 10 MB, and covers years in a
+/// typical cluster.
 pub(crate) const MOST_KEPT: u64 = 20_000;
 
-/// How many events wait for a disk that cannot be written.
+/// The number of events that are buffered while the disk cannot be written.
 pub(crate) const MOST_WAITING: usize = 4_096;
 
-/// How often a log that could not be written is tried again.
+/// The delay before a failed write is retried.
 const RETRY: Duration = Duration::from_millis(500);
 
 enum Message {
@@ -42,7 +41,7 @@ enum Message {
     Flush(oneshot::Sender<bool>),
 }
 
-/// The event log; clones are the same log.
+/// A handle to the event log. Clones share the same log.
 #[derive(Clone)]
 pub struct EventLog {
     queue: SyncSender<Message>,
@@ -58,10 +57,10 @@ impl std::fmt::Debug for EventLog {
 }
 
 impl EventLog {
-    /// Opens the log, or begins one.
+    /// Opens or creates the log.
     ///
     /// # Errors
-    /// If neither the old file can be read nor a new one be made.
+    /// The existing file cannot be read, and a new one cannot be created.
     pub fn open(path: &Path, node: NodeName) -> Result<Self, redb::Error> {
         let (disk, opening_events) = disk::open(path)?;
         let disk = Arc::new(Mutex::new(disk));
@@ -72,7 +71,7 @@ impl EventLog {
         std::thread::Builder::new()
             .name("event-log".to_owned())
             .spawn(move || {
-                // Snapshots of the database wait for it. The daemon tells what the kernel refuses.
+                // Database snapshots wait for this thread. The daemon reports it if the kernel denies the priority.
                 let _ = scheduling::make_real_time();
                 writer.run(&messages);
             })
@@ -83,12 +82,12 @@ impl EventLog {
         Ok(log)
     }
 
-    /// Records something that has just happened here.
+    /// Records a local event with the current time.
     pub fn raise(&self, event: impl Into<Draft>) {
         self.enqueue(Waiting { draft: event.into(), time: clock::wall() });
     }
 
-    /// Records a change of the cluster database: once, however often it is applied.
+    /// Records the events of a change of the cluster database, once even if the change is applied repeatedly.
     pub fn raise_applied(&self, revision: Revision, at: Timestamp, drafts: Vec<Draft>) {
         for draft in drafts {
             self.enqueue(Waiting { draft: draft.at_revision(revision), time: at });
@@ -101,16 +100,16 @@ impl EventLog {
         }
     }
 
-    /// Waits until everything raised so far is on disk, or has failed to get there once; says whether it is there.
+    /// Waits for one attempt to write all events raised so far. Returns whether they are on disk.
     pub async fn flush(&self) -> bool {
         let (done, wait) = oneshot::channel();
         let queue = self.queue.clone();
-        // A full queue blocks; that must not block a thread that others depend on.
+        // Sending to a full queue blocks, which must not happen on a runtime thread.
         let sent = tokio::task::spawn_blocking(move || queue.send(Message::Flush(done))).await;
         matches!(sent, Ok(Ok(()))) && wait.await.unwrap_or(false)
     }
 
-    /// The events that pass `filter`, oldest first, the latest `limit` of them.
+    /// Returns the latest `limit` events that are numbered above `after` and pass `filter`, oldest first.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -124,13 +123,13 @@ impl EventLog {
         disk::query(&reader, after, limit, filter)
     }
 
-    /// The next write fails, and has the file opened anew.
+    /// Closes the file, so that the next write fails and reopens it.
     #[cfg(test)]
     pub(crate) fn close_file(&self) {
         self.disk.lock().unwrap().close();
     }
 
-    /// Events as they are written, from now on. A receiver that lags is told how many it missed.
+    /// Subscribes to events as they are written. A receiver that lags is told how many events it missed.
     #[must_use]
     pub fn subscribe(&self) -> broadcast::Receiver<EventRecord> {
         self.live.subscribe()
@@ -143,7 +142,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Until the last handle is dropped, which is the end of the process: the writer holds one itself.
+    /// Runs until the last handle is dropped. The writer holds a handle itself, so that is when the process exits.
     fn run(&self, messages: &Receiver<Message>) {
         let mut waiting: Vec<Waiting> = Vec::new();
         let mut flushes = Vec::new();
@@ -194,9 +193,9 @@ impl Writer {
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "the event log cannot be written; trying again");
+                tracing::warn!(%error, "could not write the event log; retrying");
                 if let Err(error) = disk.reopen() {
-                    tracing::warn!(%error, "the event log cannot be opened again yet");
+                    tracing::warn!(%error, "could not reopen the event log");
                 }
             }
         }
@@ -229,7 +228,7 @@ mod tests {
             }
             log.flush().await;
             let seqs: Vec<u64> = log.query(0, 1_000, |_| true).unwrap().iter().map(|e| e.seq).collect();
-            // Each opening after the first also tells that the life before did not stop in order.
+            // Every open after the first also reports that the previous incarnation did not shut down gracefully.
             assert_eq!(seqs, (1..=(round + 1) * 10 + round).collect::<Vec<_>>());
             log.close_file();
         }
@@ -260,7 +259,7 @@ mod tests {
         log.raise(started());
         assert!(!log.flush().await);
         std::fs::rename(&away, &disk).unwrap();
-        // The write that fails next has the file opened anew.
+        // The next failed write reopens the file.
         while !log.flush().await {}
         assert_eq!(log.query(0, 100, |event| event.name == "DAEMON_STARTED").unwrap().len(), 1);
     }
@@ -272,8 +271,8 @@ mod tests {
         std::fs::write(&path, vec![7; 10_000]).unwrap();
         let log = EventLog::open(&path, node()).unwrap();
         log.flush().await;
-        let told = log.query(0, 100, |_| true).unwrap();
-        assert_eq!(told[0].name, "EVENT_LOG_DAMAGED");
+        let logged = log.query(0, 100, |_| true).unwrap();
+        assert_eq!(logged[0].name, "EVENT_LOG_DAMAGED");
         let kept = std::fs::read_dir(dir.path())
             .unwrap()
             .flatten()

@@ -8,27 +8,27 @@ use model::stored::{Identity, UnreadableDocument, Versioned};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// How many incarnations are kept. The cluster accepts one at every start that finds a
-/// majority, so only as many starts in a row without one could make a node look like a copy.
+/// The number of incarnations that are retained. The cluster accepts a new incarnation at every start that finds a
+/// majority, so a node is mistaken for a copy only after this many consecutive starts without one.
 const INCARNATIONS_MAX: usize = 1_000;
 
-/// Why a file of the identity cannot be used. It is never overwritten.
+/// The reason why an identity file cannot be used. Such a file is never overwritten.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// It cannot be read or written.
+    /// The file cannot be read or written.
     #[error("{path}: {source}")]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// It holds something else.
+    /// The file's content is invalid.
     #[error("{path} is damaged: {source}")]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The decoding error.
         source: UnreadableDocument,
     },
 }
@@ -43,10 +43,10 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, Identi
     }
 }
 
-/// The identity, if this node has one.
+/// Loads the identity, if this node has one.
 ///
 /// # Errors
-/// [`IdentityError`].
+/// The file cannot be read or is damaged.
 pub fn load(dir: &DataDir) -> Result<Option<Identity>, IdentityError> {
     read(&dir.identity())
 }
@@ -54,17 +54,17 @@ pub fn load(dir: &DataDir) -> Result<Option<Identity>, IdentityError> {
 /// Stores the identity.
 ///
 /// # Errors
-/// [`IdentityError`].
+/// The file cannot be written.
 pub fn store(dir: &DataDir, identity: &Identity) -> Result<(), IdentityError> {
     let path = dir.identity();
     write_whole(&path, &Versioned::encode(identity)).map_err(|source| IdentityError::Io { path, source })
 }
 
-/// Draws the incarnation of this process and stores it before any other node hears of it.
-/// Returns all incarnations, the present one last.
+/// Generates a random incarnation for this process, and stores it before any other node learns of it.
+/// Returns all incarnations, with the current one last.
 ///
 /// # Errors
-/// [`IdentityError`].
+/// The file of incarnations cannot be read or written, or is damaged.
 pub fn begin_incarnation(dir: &DataDir) -> Result<Vec<Incarnation>, IdentityError> {
     let path = dir.incarnations();
     let mut incarnations: Vec<Incarnation> = read(&path)?.unwrap_or_default();

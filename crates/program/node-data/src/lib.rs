@@ -4,10 +4,10 @@
 //! * [`identity`]: the node's membership, and the incarnations of its data directory.
 //! * [`EventLog`]: the numbered events of this node.
 //! * [`plan_record`]: the plans that this node made, with their inputs.
-//! * [`AcknowledgedFile`]: what this node has acknowledged to others, until the machine is rebooted.
+//! * [`AcknowledgedFile`]: the position that this node has acknowledged to other nodes, until the next reboot.
 //! * [`disk_space`] and [`clock`]: free space, time and randomness of this machine.
 //!
-//! Nothing here knows the cluster or talks to another node.
+//! This crate has no knowledge of the cluster and does not communicate with other nodes.
 
 mod acknowledged;
 mod auxiliary_database;

@@ -1,11 +1,10 @@
-//! The record of plans: each plan of this node with its time, its cause and its inputs.
+//! The plan record: every plan that this node has made, with its time, cause and inputs.
 //!
-//! Keeping a plan never waits: it goes into a queue, and one thread writes what has gathered as one
-//! transaction. A disk that is slow or full must not delay a failover, so what does not fit into the queue
-//! is left out, and counted (event 20008).
+//! Recording a plan never blocks. Plans are queued, and one thread writes each batch in one transaction. A slow or full
+//! disk must not delay a failover, so plans that do not fit into the queue are dropped and counted (event 20008).
 //!
-//! Bounded by number and by bytes: the oldest go first. What was asked for (the declarative file's
-//! contents) is kept once for all plans that were made of it.
+//! The record is limited by count and by size, and the oldest plans are removed first. Each cluster configuration is
+//! stored once for all plans that were made from it.
 
 mod disk;
 
@@ -21,38 +20,38 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// How many plans wait for the disk. Each may hold some megabytes in a large cluster.
+/// The number of plans that can be queued. In a large cluster, each can take several megabytes.
 const WAITING_MAX: usize = 16;
 
-/// How much is kept.
+/// The retention limits of the record.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// So many plans,
+    /// The maximum number of plans.
     pub plans: u64,
-    /// and so many bytes of them, as they are stored.
+    /// The maximum stored size of all plans, in bytes.
     pub bytes: u64,
 }
 
 impl Default for Bounds {
-    /// What was known of 4,000 regular resources takes 9 KiB, and the steps of a lost node a few more: even
-    /// of a cluster ten times as varied the last five hundred plans are there.
+    /// The observed state of 4,000 uniform resources takes 9 KiB, and the steps for a lost node take a few KiB more.
+    /// Even in a cluster that is ten times as varied, the last 500 plans are retained.
     fn default() -> Self {
         Self { plans: 10_000, bytes: 64 << 20 }
     }
 }
 
-/// A plan that was made, and what it was made of.
+/// A plan together with its inputs.
 #[derive(Debug)]
 pub struct MadePlan {
-    /// When.
+    /// The time at which the plan was made.
     pub time: Timestamp,
-    /// Why then.
+    /// The event that triggered the planning.
     pub cause: String,
     /// The cluster database's revision.
     pub revision: Revision,
-    /// The software that planned.
+    /// The software version that made the plan.
     pub version: SoftwareVersion,
-    /// The cluster database, which has the declarative file.
+    /// The cluster database, which contains the cluster configuration.
     pub state: Arc<ClusterState>,
     /// The rest of the planner's input.
     pub view: View,
@@ -66,7 +65,7 @@ enum Message {
     Flush(std::sync::mpsc::Sender<()>),
 }
 
-/// The record; clones are the same one.
+/// A handle to the plan record. Clones share the same record.
 #[derive(Clone)]
 pub struct PlanRecord {
     queue: SyncSender<Message>,
@@ -81,11 +80,11 @@ impl std::fmt::Debug for PlanRecord {
 }
 
 impl PlanRecord {
-    /// Opens the record, or begins one. Without a usable file nothing is recorded, and that is told with
-    /// the first plan.
+    /// Opens or creates the record. If the file is unusable, no plans are recorded, and an event reports this when the
+    /// first plan is added.
     ///
     /// # Errors
-    /// If no thread can be started.
+    /// The writer thread cannot be started.
     pub fn open(path: &Path, node: NodeName, bounds: Bounds, log: EventLog) -> Result<Self, std::io::Error> {
         let opened = disk::open(path, bounds);
         if let Ok((_, Some(SetAside { path, aside, problem }))) = &opened {
@@ -101,7 +100,7 @@ impl PlanRecord {
         Ok(record)
     }
 
-    /// Records a plan, some time soon.
+    /// Queues a plan for recording.
     pub fn add(&self, plan: MadePlan) {
         if let Err(TrySendError::Full(_)) = self.queue.try_send(Message::Plan(Box::new(plan))) {
             self.lost.fetch_add(1, Ordering::Relaxed);
@@ -111,15 +110,15 @@ impl PlanRecord {
     /// The latest plans, oldest first.
     ///
     /// # Errors
-    /// Why the record cannot be read.
+    /// The record cannot be read.
     pub fn latest(&self, limit: usize) -> Result<Vec<PlanMade>, String> {
         self.reader()?.latest(limit).map_err(|error| error.to_string())
     }
 
-    /// The inputs of the plan with this number; none if it is not kept.
+    /// Returns the inputs of the plan with this sequence number; `None` if the plan is not retained.
     ///
     /// # Errors
-    /// Why the record cannot be read.
+    /// The record cannot be read.
     pub fn inputs(&self, seq: u64) -> Result<Option<PlanInputs>, String> {
         self.reader()?.inputs(seq).map_err(|error| error.to_string())
     }
@@ -145,9 +144,9 @@ struct Writer {
 }
 
 impl Writer {
-    /// Until the last handle is dropped.
+    /// Runs until the last handle is dropped.
     fn run(&self, messages: &Receiver<Message>) {
-        // One event for each time that something goes wrong, not for each plan.
+        // Raise one event per outage, not one per plan.
         let mut has_failed = false;
         while let Ok(first) = messages.recv() {
             let mut plans = Vec::new();
@@ -160,13 +159,13 @@ impl Writer {
                     Message::Flush(done) => flushes.push(done),
                 }
             }
-            let left_out = self.lost.swap(0, Ordering::Relaxed);
+            let dropped = self.lost.swap(0, Ordering::Relaxed);
             let written = self.write(&plans);
-            let count = left_out + if written.is_err() { plans.len() as u64 } else { 0 };
+            let count = dropped + if written.is_err() { plans.len() as u64 } else { 0 };
             let problem = written.err();
             if count > 0 && !has_failed {
                 let problem =
-                    problem.clone().unwrap_or_else(|| "the disk was slower than the plans".to_owned());
+                    problem.clone().unwrap_or_else(|| "the disk could not keep up with the plans".to_owned());
                 self.log.raise(events::PlansNotRecorded { count, problem });
             }
             has_failed = problem.is_some();
@@ -176,7 +175,7 @@ impl Writer {
     }
 
     fn write(&self, plans: &[MadePlan]) -> Result<(), String> {
-        // Packing takes long, and is done before the lock.
+        // Serialization and compression are slow, so they run before the lock is taken.
         let packed: Vec<_> = plans.iter().map(|made| disk::pack(&self.node, made)).collect();
         let mut disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
         let disk = disk.as_mut().map_err(|problem| problem.clone())?;
@@ -185,7 +184,7 @@ impl Writer {
 }
 
 impl MadePlan {
-    /// The groups that it does something with, by name.
+    /// Returns the names of the groups that the plan affects.
     fn groups(&self) -> Vec<String> {
         /// More would not fit on a line.
         const SHOWN_MAX: usize = 8;

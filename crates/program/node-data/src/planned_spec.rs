@@ -1,23 +1,23 @@
-//! The part of the declarative file that a daemon carries out.
+//! The part of the cluster configuration that the daemon implements.
 
 use model::desired::ClusterSpec;
 use std::borrow::Cow;
 
-/// The declarative file as this version carries it out: without `live_migration`. Everything that a daemon plans with,
-/// shows or records goes through here, so that plans and actions agree.
+/// Returns the cluster configuration without `live_migration`, which this version does not implement. Everything that
+/// the daemon plans with, shows or records passes through this function, so that plans and actions agree.
 ///
-/// A resource that is handed over while it runs would be two nodes' for a
-/// while, and an ownership is one node's. A plan with such a step would never be done; without it, the
-/// resource is stopped and started like any other. Plans from files alone still have it.
+/// During a live migration, two nodes would own a resource for a while, but ownership belongs to one node. A plan with
+/// such a step would never complete. Without it, the resource is stopped and started like any other. Offline plans
+/// made from files alone still include the step.
 pub fn spec_without_live_migration(spec: &ClusterSpec) -> Cow<'_, ClusterSpec> {
     let resources = spec.groups.iter().flat_map(|group| &group.resources);
-    if !resources.into_iter().any(|one| one.policy.live_migration) {
-        // By far the usual case, and a large file is not copied for each plan.
+    if !resources.into_iter().any(|resource| resource.policy.live_migration) {
+        // The common case, which avoids copying a large configuration for each plan.
         return Cow::Borrowed(spec);
     }
     let mut spec = spec.clone();
-    for one in spec.groups.iter_mut().flat_map(|group| &mut group.resources) {
-        one.policy.live_migration = false;
+    for resource in spec.groups.iter_mut().flat_map(|group| &mut group.resources) {
+        resource.policy.live_migration = false;
     }
     Cow::Owned(spec)
 }
@@ -34,7 +34,7 @@ mod tests {
             r#"{"name": "vm", "resources": [{"name": "guest", "type": "dummy", "exclusive": "none"}]}"#;
         let mut spec =
             ClusterSpec { groups: vec![serde_json::from_str(text).unwrap()], ..Default::default() };
-        assert!(matches!(spec_without_live_migration(&spec), Cow::Borrowed(_)), "nothing to leave out");
+        assert!(matches!(spec_without_live_migration(&spec), Cow::Borrowed(_)), "nothing to remove");
         spec.groups[0].resources[0].policy.live_migration = true;
         let node = |name: &str, standing| NodeView::new(name.parse().unwrap(), standing);
         let here = CopyView {
@@ -52,12 +52,12 @@ mod tests {
             groups: BTreeMap::from([("vm".parse().unwrap(), known)]),
             ..View::default()
         };
-        let does = |spec: &ClusterSpec| -> Vec<Action> {
+        let actions = |spec: &ClusterSpec| -> Vec<Action> {
             planner::plan(spec, &view).steps.iter().map(|step| step.action).collect()
         };
-        assert!(does(&spec).contains(&Action::Migrate), "as the file has it");
+        assert!(actions(&spec).contains(&Action::Migrate), "the unmodified configuration migrates");
         assert_eq!(
-            does(&spec_without_live_migration(&spec)),
+            actions(&spec_without_live_migration(&spec)),
             [Action::Stop, Action::Release, Action::Acquire, Action::Start]
         );
     }

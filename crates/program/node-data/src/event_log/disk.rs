@@ -1,4 +1,4 @@
-//! The event log's file.
+//! The database file of the event log.
 
 use crate::auxiliary_database::{self, SetAside};
 use events::Draft;
@@ -12,10 +12,10 @@ const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
 const TOLD: TableDefinition<'_, &str, u64> = TableDefinition::new("told");
 const TOLD_REVISION: &str = "revision";
 
-/// Pages kept in memory. Events are written once and read seldom.
+/// The size of the page cache. Events are written once and rarely read.
 const CACHE_BYTES: usize = 256 << 10;
 
-/// An event that waits to be written.
+/// An event that has not been written yet.
 pub(super) struct Waiting {
     pub(super) draft: Draft,
     pub(super) time: Timestamp,
@@ -34,7 +34,7 @@ fn open_file(path: &Path) -> Result<Database, redb::Error> {
     })
 }
 
-/// Opens the log. Returns the events about the opening itself.
+/// Opens the log. Also returns events that report a damaged file or an unclean shutdown.
 pub(super) fn open(path: &Path) -> Result<(Disk, Vec<Draft>), redb::Error> {
     let (database, damage) = auxiliary_database::open_or_begin(path, open_file)?;
     let event = |SetAside { path, aside, problem }| events::EventLogDamaged { path, aside, problem }.into();
@@ -54,7 +54,7 @@ fn last(database: &Database) -> Result<Option<EventRecord>, redb::Error> {
 }
 
 impl Disk {
-    /// A handle for reading, which does not keep the writer waiting.
+    /// Returns a read handle that does not block the writer.
     pub(super) fn reader(&self) -> Option<Arc<Database>> {
         self.database.clone()
     }
@@ -64,14 +64,14 @@ impl Disk {
         self.database = None;
     }
 
-    /// After a failed write redb wants the file to be opened anew.
+    /// Reopens the file, which redb requires after a failed write.
     pub(super) fn reopen(&mut self) -> Result<(), redb::Error> {
         self.database = None;
         self.database = Some(Arc::new(open_file(&self.path)?));
         Ok(())
     }
 
-    /// Numbers the events and writes them, all or none.
+    /// Assigns sequence numbers to the events, and writes them atomically.
     pub(super) fn append(
         &mut self,
         node: &NodeName,
@@ -90,11 +90,11 @@ impl Disk {
             let before = revision;
             let mut seq = events.last()?.map_or(0, |(seq, _)| seq.value());
             for event in waiting {
-                if let Some(of) = event.draft.revision {
-                    if of.0 <= before {
+                if let Some(event_revision) = event.draft.revision {
+                    if event_revision.0 <= before {
                         continue;
                     }
-                    revision = revision.max(of.0);
+                    revision = revision.max(event_revision.0);
                 }
                 seq += 1;
                 let record = event.draft.clone().into_record(seq, node.clone(), event.time);

@@ -1,17 +1,17 @@
-//! Events to journald, with their fields; to stderr where there is no journal.
+//! Sends events and their fields to journald, or to stderr if there is no journal.
 //!
-//! The journal's native protocol is a datagram of `NAME=value` lines. It is written here because
-//! the fields of an event are known only at run time, which logging crates do not offer.
+//! The journal's native protocol is a datagram of `NAME=value` lines. It is implemented here because the fields of an
+//! event are known only at run time, which logging crates do not support.
 
 use model::stored::EventRecord;
 use serde_json::Value;
 use std::fmt::Write as _;
 use std::os::unix::net::UnixDatagram;
 
-/// Where journald listens (systemd.journal-fields(7)).
+/// The socket of journald (systemd.journal-fields(7)).
 const SOCKET: &str = "/run/systemd/journal/socket";
 
-/// Sends one event. A journal that does not take it is not waited for.
+/// Sends one event without blocking. If journald does not accept it, the event is logged through `tracing`.
 pub(super) fn send(event: &EventRecord) {
     let sent = UnixDatagram::unbound().and_then(|socket| {
         socket.set_nonblocking(true)?;
@@ -34,7 +34,7 @@ fn priority(level: &str) -> u8 {
 fn datagram(event: &EventRecord) -> Vec<u8> {
     let mut out = Vec::new();
     let mut put = |name: &str, value: &str| {
-        // A value with a line feed is sent with its length; ours have none but for hostile fields.
+        // A value that contains a line feed is length-prefixed. Only malicious field values contain one.
         out.extend(name.as_bytes());
         if value.contains('\n') {
             out.push(b'\n');

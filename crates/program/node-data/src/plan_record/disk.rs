@@ -1,12 +1,12 @@
-//! The file of the record.
+//! The database file of the plan record.
 //!
 //! | Table | Key | Value |
 //! |---|---|---|
-//! | `made` | the plan's number | its line, as JSON: [`PlanMade`], and the hash of what was asked for |
-//! | `inputs` | the same | what was known, and the steps in short: JSON, LZ4 |
-//! | `asked` | BLAKE3 of the JSON | what was asked for: JSON, LZ4 |
-//! | `asked_last` | the same | the last plan that was made of it |
-//! | `kept` | `bytes` | how many bytes of values there are |
+//! | `made` | sequence number | summary as JSON: [`PlanMade`], and the hash of the cluster configuration |
+//! | `inputs` | sequence number | the planner's view and the abbreviated steps: JSON, LZ4 |
+//! | `asked` | BLAKE3 of the JSON | the cluster configuration: JSON, LZ4 |
+//! | `asked_last` | BLAKE3 of the JSON | the last plan that was made from that configuration |
+//! | `kept` | `bytes` | the total size of the values, in bytes |
 
 use super::{Bounds, MadePlan};
 use crate::auxiliary_database::{self, SetAside};
@@ -29,11 +29,11 @@ const ASKED_LAST: TableDefinition<'_, &str, u64> = TableDefinition::new("asked_l
 const KEPT: TableDefinition<'_, &str, u64> = TableDefinition::new("kept");
 const KEPT_BYTES: &str = "bytes";
 
-/// Pages kept in memory. Plans are written once and read seldom.
+/// The size of the page cache. Plans are written once and rarely read.
 const CACHE_BYTES: usize = 256 << 10;
 
-/// No plan unpacks to more: the input of 20,000 resources is below 10 MiB. A damaged length must not
-/// take the memory of the machine.
+/// The maximum decompressed size of a value. The input for 20,000 resources is below 10 MiB. A corrupt length must not
+/// exhaust the machine's memory.
 const UNPACKED_BYTES_MAX: usize = 256 << 20;
 
 /// A value of the table `made`.
@@ -51,7 +51,7 @@ struct Inputs {
     steps: Vec<String>,
 }
 
-/// A plan, ready to be written.
+/// A serialized and compressed plan.
 pub(super) struct Packed {
     made: PlanMade,
     inputs: Vec<u8>,
@@ -59,7 +59,7 @@ pub(super) struct Packed {
     asked: Vec<u8>,
 }
 
-/// Makes of a plan what is written.
+/// Serializes and compresses a plan for storage.
 pub(super) fn pack(node: &NodeName, made: &MadePlan) -> Result<Packed, serde_json::Error> {
     let inputs = Inputs {
         view: made.view.clone(),
@@ -92,7 +92,7 @@ fn unsqueeze<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, redb::Er
     let (length, packed) =
         lz4_flex::block::uncompressed_size(bytes).map_err(|error| damaged(error.to_string()))?;
     if length > UNPACKED_BYTES_MAX {
-        return Err(damaged(format!("a plan of {length} bytes")));
+        return Err(damaged(format!("a plan has the invalid size of {length} bytes")));
     }
     let plain = lz4_flex::block::decompress(packed, length).map_err(|error| damaged(error.to_string()))?;
     serde_json::from_slice(&plain).map_err(|error| damaged(error.to_string()))
@@ -103,7 +103,7 @@ pub(super) struct Disk {
     bounds: Bounds,
 }
 
-/// A handle for reading, which does not keep the writer waiting.
+/// A read handle that does not block the writer.
 pub(super) struct Reader(Arc<Database>);
 
 fn open_file(path: &Path) -> Result<Database, redb::Error> {
@@ -117,7 +117,7 @@ fn open_file(path: &Path) -> Result<Database, redb::Error> {
     })
 }
 
-/// Opens the record; a damaged one is set aside.
+/// Opens the record. A damaged file is renamed and replaced.
 pub(super) fn open(path: &Path, bounds: Bounds) -> Result<(Disk, Option<SetAside>), redb::Error> {
     let (database, damage) = auxiliary_database::open_or_begin(path, open_file)?;
     Ok((Disk { database: Arc::new(database), bounds }, damage))
@@ -128,7 +128,7 @@ impl Disk {
         Reader(self.database.clone())
     }
 
-    /// Numbers the plans and writes them, all or none.
+    /// Assigns sequence numbers to the plans, and writes them atomically.
     pub(super) fn append(
         &mut self,
         plans: Vec<Result<Packed, serde_json::Error>>,
@@ -170,7 +170,7 @@ fn count(transaction: &WriteTransaction, change: impl Fn(u64) -> u64) -> Result<
     Ok(())
 }
 
-/// Whether something must go. The last plan always stays.
+/// Whether the record exceeds its limits. The latest plan is always retained.
 fn is_over(transaction: &WriteTransaction, bounds: Bounds) -> Result<bool, redb::Error> {
     let lines = transaction.open_table(MADE)?;
     let first = lines.first()?.map_or(0, |(seq, _)| seq.value());
@@ -212,7 +212,7 @@ impl Reader {
         Ok(found)
     }
 
-    /// The inputs of one of them.
+    /// Returns the inputs of the plan with this sequence number.
     pub(super) fn inputs(&self, seq: u64) -> Result<Option<PlanInputs>, redb::Error> {
         let transaction = self.0.begin_read()?;
         let Some(line) = transaction.open_table(MADE)?.get(seq)? else { return Ok(None) };

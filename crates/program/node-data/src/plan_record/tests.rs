@@ -1,4 +1,4 @@
-//! The record keeps what it promises: plans can be made again, the oldest go first, damage is told.
+//! Tests of the plan record: plans are reproducible, the oldest are removed first, and damage is reported.
 
 use super::*;
 use model::desired::{ClusterSpec, GroupSpec};
@@ -49,11 +49,11 @@ impl Room {
 
 #[tokio::test]
 async fn a_recorded_plan_is_made_again_from_what_it_was_made_of() {
-    let room = Room::new();
-    let record = room.open(Bounds::default());
-    let one = made("n2 is down", &["web", "db"]);
-    let (plan, view, spec) = (one.plan.clone(), one.view.clone(), one.state.spec.clone());
-    record.add(one);
+    let fixture = Room::new();
+    let record = fixture.open(Bounds::default());
+    let entry = made("n2 is down", &["web", "db"]);
+    let (plan, view, spec) = (entry.plan.clone(), entry.view.clone(), entry.state.spec.clone());
+    record.add(entry);
     record.flush();
     let kept = record.inputs(1).unwrap().unwrap();
     assert_eq!((&kept.view, &kept.spec), (&view, &*spec));
@@ -68,15 +68,15 @@ async fn a_recorded_plan_is_made_again_from_what_it_was_made_of() {
 
 #[tokio::test]
 async fn a_recorded_plan_is_made_of_what_this_version_carries_out() {
-    let room = Room::new();
-    let record = room.open(Bounds::default());
-    let mut one = made("n2 is down", &["vm"]);
-    let mut state = ClusterState::clone(&one.state);
+    let fixture = Room::new();
+    let record = fixture.open(Bounds::default());
+    let mut entry = made("n2 is down", &["vm"]);
+    let mut state = ClusterState::clone(&entry.state);
     let guest = r#"{"name": "guest", "type": "dummy", "exclusive": "none"}"#;
     std::sync::Arc::make_mut(&mut state.spec).groups[0].resources.push(serde_json::from_str(guest).unwrap());
     std::sync::Arc::make_mut(&mut state.spec).groups[0].resources[0].policy.live_migration = true;
-    one.state = Arc::new(state);
-    record.add(one);
+    entry.state = Arc::new(state);
+    record.add(entry);
     record.flush();
     let kept = record.inputs(1).unwrap().unwrap();
     assert!(!kept.spec.groups[0].resources[0].policy.live_migration);
@@ -84,8 +84,8 @@ async fn a_recorded_plan_is_made_of_what_this_version_carries_out() {
 
 #[tokio::test]
 async fn the_oldest_go_first_and_what_was_asked_for_stays_as_long_as_a_plan_needs_it() {
-    let room = Room::new();
-    let record = room.open(SMALL);
+    let fixture = Room::new();
+    let record = fixture.open(SMALL);
     for (round, groups) in [["a"], ["b"], ["a"], ["b"], ["b"], ["b"]].iter().enumerate() {
         record.add(made(&format!("round {round}"), groups));
         record.flush();
@@ -102,8 +102,8 @@ async fn the_oldest_go_first_and_what_was_asked_for_stays_as_long_as_a_plan_need
 
 #[tokio::test]
 async fn bytes_are_bounded_too_but_the_last_plan_is_kept() {
-    let room = Room::new();
-    let record = room.open(Bounds { plans: 100, bytes: 1 });
+    let fixture = Room::new();
+    let record = fixture.open(Bounds { plans: 100, bytes: 1 });
     for _ in 0..3 {
         record.add(made("c", &["a", "b"]));
         record.flush();
@@ -114,14 +114,14 @@ async fn bytes_are_bounded_too_but_the_last_plan_is_kept() {
 
 #[tokio::test]
 async fn numbers_go_on_after_a_restart() {
-    let room = Room::new();
-    let record = room.open(SMALL);
+    let fixture = Room::new();
+    let record = fixture.open(SMALL);
     record.add(made("c", &["a"]));
     record.flush();
     *record.disk.lock().unwrap() = Err("closed".to_owned());
     assert!(record.latest(1).unwrap_err().contains("closed"));
     drop(record);
-    let record = room.open(SMALL);
+    let record = fixture.open(SMALL);
     record.add(made("c", &["a"]));
     record.flush();
     assert_eq!(record.latest(1).unwrap()[0].seq, 2);
@@ -129,10 +129,10 @@ async fn numbers_go_on_after_a_restart() {
 
 #[tokio::test]
 async fn a_damaged_record_is_set_aside_and_what_cannot_be_written_is_told_once() {
-    let room = Room::new();
-    let path = room.dir.path().join("plans.redb");
+    let fixture = Room::new();
+    let path = fixture.dir.path().join("plans.redb");
     std::fs::write(&path, vec![7; 10_000]).unwrap();
-    let record = room.open(SMALL);
+    let record = fixture.open(SMALL);
     record.add(made("c", &["a"]));
     record.flush();
     assert_eq!(record.latest(9).unwrap().len(), 1);
@@ -141,9 +141,9 @@ async fn a_damaged_record_is_set_aside_and_what_cannot_be_written_is_told_once()
         record.add(made("c", &["a"]));
         record.flush();
     }
-    room.log.flush().await;
-    let told = room.log.query(0, 100, |_| true).unwrap();
-    let names: Vec<&str> = told.iter().map(|event| event.name.as_str()).collect();
+    fixture.log.flush().await;
+    let logged = fixture.log.query(0, 100, |_| true).unwrap();
+    let names: Vec<&str> = logged.iter().map(|event| event.name.as_str()).collect();
     assert_eq!(names, ["PLAN_RECORD_DAMAGED", "PLANS_NOT_RECORDED"]);
-    assert!(told[1].text.contains("the disk is gone"), "{}", told[1].text);
+    assert!(logged[1].text.contains("the disk is gone"), "{}", logged[1].text);
 }
