@@ -1,4 +1,4 @@
-//! Compares placements: Pacemaker's, from `crm_simulate` or from the CIB's status, and the planner's for the imported file.
+//! Compares Pacemaker's placement (from `crm_simulate` or the CIB status) with the planner's for the imported file.
 
 use crate::words::valid_name;
 use model::desired::{ClusterSpec, GroupSpec};
@@ -6,10 +6,11 @@ use planner::{CopyView, Degree, GroupView, NodeView, NotReady, Now, Standing, St
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Plans until a cluster is at rest: copies start, are promoted, and are followed, along a chain of some groups.
+/// The number of planning rounds for a cluster to converge: instances start, are promoted, and dependent groups follow
+/// along a short chain.
 const ROUNDS: usize = 6;
 
-/// For each primitive that runs: its nodes by their old names, sorted, each with whether it is primary there.
+/// For each running primitive: its nodes, sorted and by their original names, each with whether it is primary there.
 pub type Placement = BTreeMap<String, Vec<(String, bool)>>;
 
 #[derive(Debug, Clone)]
@@ -37,25 +38,25 @@ pub struct OldState {
     pub(crate) groups: Vec<OldGroup>,
     pub(crate) primitives: BTreeMap<String, Vec<String>>,
     pub(crate) fences: BTreeSet<String>,
-    /// The time that the CIB gives for itself.
+    /// The execution date recorded in the CIB, in milliseconds since the Unix epoch.
     pub unix_ms: Option<u64>,
 }
 
 /// The old cluster after one failure.
 #[derive(Debug)]
 pub struct Failure {
-    /// The failure in words.
+    /// A description of the failure.
     pub title: String,
-    /// The option with which `crm_simulate` supposes it.
+    /// The `crm_simulate` option that injects the failure.
     pub option: String,
-    /// The state then.
+    /// The state after the failure.
     pub state: OldState,
 }
 
 /// A primitive that the two clusters would place differently.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Difference {
-    /// Its id.
+    /// The ID of the primitive.
     pub resource: String,
     /// Its nodes under Pacemaker, such as `n1 (primary)`.
     pub old: Vec<String>,
@@ -80,11 +81,11 @@ pub fn differences(old: &Placement, new: &Placement) -> Vec<Difference> {
         old: places(old, id),
         new: places(new, id),
     });
-    all.filter(|it| it.old != it.new).collect()
+    all.filter(|difference| difference.old != difference.new).collect()
 }
 
 impl OldState {
-    /// The loss of each node, and the lasting failure of each running primitive on its node.
+    /// Enumerates the loss of each node, and the permanent failure of each running primitive on its node.
     pub fn single_failures(&self) -> impl Iterator<Item = Failure> {
         let up = || self.nodes.iter().enumerate().filter(|(_, node)| node.standing != Standing::Down);
         let of_nodes = up().map(|(index, OldNode { old_name, .. })| {
@@ -94,7 +95,7 @@ impl OldState {
         });
         let running =
             up().flat_map(|(index, node)| node.resources.keys().map(move |id| (index, &node.old_name, id)));
-        let imported = running.filter(|(.., id)| self.primitives.get(*id).is_some_and(|it| !it.is_empty()));
+        let imported = running.filter(|(.., id)| self.primitives.get(*id).is_some_and(|ids| !ids.is_empty()));
         of_nodes.chain(imported.map(|(index, node, id)| {
             let mut state = self.clone();
             state.nodes[index].failures.insert(id.clone(), i64::MAX);
@@ -119,7 +120,7 @@ impl OldState {
         placement
     }
 
-    /// The placement at the end of the output of `crm_simulate --simulate`; none if it has none.
+    /// Parses the final placement in the output of `crm_simulate --simulate`; `None` if the output has none.
     #[must_use]
     pub fn simulated_placement(&self, output: &str) -> Option<Placement> {
         let start = output.to_ascii_lowercase().find("revised cluster status")?;
@@ -127,7 +128,7 @@ impl OldState {
         for line in output[start..].lines() {
             let words: Vec<&str> = line
                 .split(|c: char| c.is_whitespace() || "*[]".contains(c))
-                .filter(|it| !it.is_empty())
+                .filter(|word| !word.is_empty())
                 .collect();
             let (id, rest) = match words.as_slice() {
                 [_, "Set:", _, child, ..] => {
@@ -145,7 +146,7 @@ impl OldState {
             let is_primary =
                 rest.iter().any(|word| word.starts_with("Promoted") || word.starts_with("Master"));
             let places = rest.iter().filter(|word| self.nodes.iter().any(|node| node.old_name == **word));
-            // One that was not imported counts too. An orphan is not configured any more.
+            // Primitives that were not imported count too. Orphans are skipped because they are no longer configured.
             let Some(members) = self.primitives.get(id).filter(|_| !self.fences.contains(id)) else {
                 continue;
             };
@@ -160,7 +161,7 @@ impl OldState {
         Some(placement)
     }
 
-    /// The placement in which the imported cluster comes to rest, starting from this state.
+    /// Returns the placement that the imported cluster converges to from this state.
     #[must_use]
     pub fn planned_placement(&self, spec: &ClusterSpec, now: Now) -> Placement {
         let (mut state, first_view) = (self.clone(), self.view(spec, now));
@@ -168,7 +169,7 @@ impl OldState {
             let mut view = state.view(spec, now);
             for (group, known) in &mut view.groups {
                 known.failures =
-                    first_view.groups.get(group).map(|it| it.failures.clone()).unwrap_or_default();
+                    first_view.groups.get(group).map(|first| first.failures.clone()).unwrap_or_default();
             }
             let report = planner::plan(spec, &view).report;
             let before: Vec<_> =
@@ -178,12 +179,12 @@ impl OldState {
                 for (node, before) in state.nodes.iter_mut().zip(&before) {
                     let place = planned.places.iter().find(|place| place.node.as_str() == node.name);
                     for (id, resource) in members(old, group) {
-                        let is_left_alone =
+                        let is_unmanaged =
                             planned.outcome == planner::Outcome::Frozen || resource.policy.unmanaged;
-                        let then = if is_left_alone {
+                        let then = if is_unmanaged {
                             before.get(id).copied()
                         } else {
-                            place.map(|it| (State::Online, it.primary))
+                            place.map(|place| (State::Online, place.primary))
                         };
                         node.resources.extend(then.map(|then| (id.clone(), then)));
                     }
@@ -204,11 +205,11 @@ impl OldState {
         let mut view = View { now, ..View::default() };
         for node in &self.nodes {
             let Ok(name) = node.name.parse() else { continue };
-            let mut shown =
+            let mut node_view =
                 NodeView { attributes: node.attributes.clone(), ..NodeView::new(name, node.standing) };
             for (old, group) in self.imported(spec) {
                 let known: &mut GroupView = view.groups.entry(group.name.clone()).or_default();
-                let copy = copy_on(node, &shown, old, group);
+                let copy = copy_on(node, &node_view, old, group);
                 known.maintenance |=
                     copy.is_some() && node.standing == Standing::Paused && group.policy.clones.is_none();
                 let failed = copy
@@ -217,7 +218,7 @@ impl OldState {
                     .filter(|(_, state)| **state == State::Failed);
                 known.failures.extend(failed.map(|(resource, _)| planner::Failure {
                     resource: resource.clone(),
-                    node: shown.name.clone(),
+                    node: node_view.name.clone(),
                     at_ms: now.unix_ms,
                     at_start: false,
                 }));
@@ -225,7 +226,7 @@ impl OldState {
                 for (_, resource) in members(old, group).filter(|(id, _)| node.has_banned(id, old)) {
                     let (kind, resource) =
                         (resource.kind.clone(), Some(format!("{}/{}", group.name, resource.name)));
-                    shown.not_ready.push(NotReady {
+                    node_view.not_ready.push(NotReady {
                         kind,
                         resource,
                         reason: String::new(),
@@ -233,13 +234,13 @@ impl OldState {
                     });
                 }
             }
-            view.nodes.push(shown);
+            view.nodes.push(node_view);
         }
         view
     }
 }
 
-/// A start that was pending stays in the revised status, although the transition has stopped or moved the resource.
+/// Removes pending starts that remain in the revised status although the transition has stopped or moved the resource.
 fn remove_vacated_nodes(placement: &mut Placement, output: &str) {
     for line in output.lines().filter(|line| !line.contains("blocked")) {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -257,18 +258,18 @@ impl OldNode {
     }
 }
 
-/// The old ids of a group's resources, each with the resource that it has become.
+/// Returns the original IDs of a group's resources, each with the resource that it was translated to.
 fn members<'g>(
     old: &'g OldGroup,
     group: &'g GroupSpec,
 ) -> impl Iterator<Item = (&'g String, &'g model::desired::ResourceSpec)> {
     old.members.iter().filter_map(|id| {
         let name = valid_name(id);
-        Some((id, group.resources.iter().find(|one| one.name.as_str() == name)?))
+        Some((id, group.resources.iter().find(|resource| resource.name.as_str() == name)?))
     })
 }
 
-fn copy_on(node: &OldNode, shown: &NodeView, old: &OldGroup, group: &GroupSpec) -> Option<CopyView> {
+fn copy_on(node: &OldNode, node_view: &NodeView, old: &OldGroup, group: &GroupSpec) -> Option<CopyView> {
     let (_, primary) = *old.members.iter().find_map(|id| node.resources.get(id))?;
     let state = |id: &String| match node.resources.get(id) {
         Some((State::Online, _)) if node.has_banned(id, old) => State::Failed,
@@ -277,12 +278,12 @@ fn copy_on(node: &OldNode, shown: &NodeView, old: &OldGroup, group: &GroupSpec) 
     };
     let is_score = |name: &str| {
         name.strip_prefix("master-")
-            .and_then(|it| it.split(':').next())
-            .is_some_and(|id| old.members.iter().any(|it| it == id))
+            .and_then(|rest| rest.split(':').next())
+            .is_some_and(|id| old.members.iter().any(|member| member == id))
     };
     let scores = node.attributes.iter().filter(|(name, _)| is_score(name));
     Some(CopyView {
-        node: shown.name.clone(),
+        node: node_view.name.clone(),
         owned: true,
         takeover: Takeover::Now,
         primary,

@@ -7,10 +7,10 @@ use crate::words::split;
 use crate::xml::{self, Element};
 use std::collections::BTreeMap;
 
-/// Words that begin a part of a resource's or a node's statement.
+/// The keywords that begin a clause of a resource or node statement.
 const PARTS: [&str; 6] = ["params", "attributes", "meta", "utilization", "op", "operations"];
 
-/// The statements with their first lines. A backslash at the end of a line continues it.
+/// Splits the text into statements, each with its first line number. A trailing backslash continues a line.
 fn statements(text: &str) -> Result<Vec<(u32, String)>, Unreadable> {
     let (mut all, mut open) = (Vec::new(), None::<(u32, String)>);
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -31,7 +31,7 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, Unreadab
             Some(text) => embedded_xml(text, line),
             None => {
                 let words = split(&statement, "")
-                    .ok_or(Unreadable::new(line, "a quote is not closed in this statement"))?;
+                    .ok_or(Unreadable::new(line, "unterminated quote in this statement"))?;
                 parse_statement(&words.iter().map(String::as_str).collect::<Vec<_>>(), line)
             }
         };
@@ -41,7 +41,7 @@ pub(crate) fn parse(text: &str, report: &mut Report) -> Result<Element, Unreadab
                 let origin = Origin { line, subject: "this statement".to_owned() };
                 report.no_equivalent(
                     &origin,
-                    "it is not understood; import the output of `cibadmin -Q` instead",
+                    "could not parse the statement; import the output of `cibadmin -Q` instead",
                 );
             }
         }
@@ -62,7 +62,7 @@ fn embedded_xml(text: &str, line: u32) -> Option<(&'static str, Element)> {
     Some((if element.name.starts_with("rsc_") { "constraints" } else { "resources" }, element))
 }
 
-/// The section of the CIB and the element that a statement stands for.
+/// Translates a statement into a CIB element, and returns the element with the name of its section.
 fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)> {
     let named = |name: &str, id: &str| Element::new(name, line, &[("id", id.trim_end_matches(':'))]);
     Some(match *words {
@@ -78,7 +78,7 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
         }
         [kind @ ("group" | "clone" | "ms" | "master"), id, ref rest @ ..] => {
             let (members, rest) = rest.split_at(
-                rest.iter().position(|it| PARTS.contains(it) || it.contains('=')).unwrap_or(rest.len()),
+                rest.iter().position(|word| PARTS.contains(word) || word.contains('=')).unwrap_or(rest.len()),
             );
             let children = members.iter().map(|member| named("reference", member)).collect();
             (
@@ -102,7 +102,7 @@ fn parse_statement(words: &[&str], line: u32) -> Option<(&'static str, Element)>
         ["rsc_ticket", id, ..] => ("constraints", named("rsc_ticket", id)),
         ["tag", id, ref rest @ ..] => (
             "tags",
-            Element { children: rest.iter().map(|it| named("obj_ref", it)).collect(), ..named("tag", id) },
+            Element { children: rest.iter().map(|member| named("obj_ref", member)).collect(), ..named("tag", id) },
         ),
         ["bundle", id, ..] => ("resources", named("bundle", id)),
         ["alert", id, ..] => ("alerts", named("alert", id)),
@@ -118,7 +118,8 @@ fn node(id: &str, name: &str, rest: &[&str], line: u32) -> Option<Element> {
     with_parts(Element::new("node", line, &[("id", id), ("uname", name), ("type", kind)]), rest)
 }
 
-/// Understands `IPaddr2`, `ocf:heartbeat:IPaddr2`, `ocf::heartbeat:IPaddr2`, `systemd:nginx` and `@template`.
+/// Sets the agent of an element. Accepts `IPaddr2`, `ocf:heartbeat:IPaddr2`, `ocf::heartbeat:IPaddr2`, `systemd:nginx`
+/// and `@template`.
 fn with_agent(mut element: Element, agent: &str) -> Element {
     let parts: Vec<&str> = agent.split(':').filter(|part| !part.is_empty()).collect();
     let attributes = match parts[..] {
@@ -141,7 +142,7 @@ fn with_parts(mut element: Element, words: &[&str]) -> Option<Element> {
                 let mut operation = Element::new("op", line, &[("name", name)]);
                 settings
                     .iter()
-                    .filter_map(|it| it.split_once('='))
+                    .filter_map(|setting| setting.split_once('='))
                     .for_each(|(key, value)| operation.set(key, value));
                 operations.children.push(operation);
             }
@@ -180,11 +181,11 @@ fn pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
             None if *word == "rule" => {
                 return Some(Element { children: vec![Element::new("rule", line, &[])], ..set });
             }
-            Some((name, value)) => match name.strip_prefix('$').and_then(|it| it.split_once(':')) {
+            Some((name, value)) => match name.strip_prefix('$').and_then(|rest| rest.split_once(':')) {
                 Some((id, name)) => vec![("id", id), ("name", name), ("value", value)],
                 None => vec![("name", name), ("value", value)],
             },
-            // Any other lone word may be half of a password, so the statement counts as not understood.
+            // Any other bare word may be part of a password, so the statement is treated as unparsable.
             None => ["id-ref", "name"].into_iter().zip(word.strip_prefix('@')?.split(':')).collect(),
         };
         set.children.push(Element::new("nvpair", line, &attributes));
@@ -195,7 +196,7 @@ fn pair_set(kind: &str, words: &[&str], line: u32) -> Option<Element> {
 /// Moves primitives into their groups, and then both into their clones.
 fn nest_resources(resources: &mut Vec<Element>, report: &mut Report) {
     let by_id: BTreeMap<String, usize> =
-        resources.iter().enumerate().map(|(index, it)| (it.text("id").to_owned(), index)).collect();
+        resources.iter().enumerate().map(|(index, resource)| (resource.text("id").to_owned(), index)).collect();
     for (parents, members) in
         [(&["group"][..], &["primitive"][..]), (&["clone", "master"], &["primitive", "group"])]
     {
@@ -213,7 +214,7 @@ fn nest_resources(resources: &mut Vec<Element>, report: &mut Report) {
                     Some(at) => *child = std::mem::take(&mut resources[*at]),
                     None => report.no_equivalent(
                         &origin,
-                        format!("its member `{}` is missing, or belongs to another", child.text("id")),
+                        format!("member `{}` is missing or belongs to another resource", child.text("id")),
                     ),
                 }
             }

@@ -9,7 +9,7 @@ use crate::words::{split, valid_name};
 use std::collections::BTreeMap;
 use syntax::Statement;
 
-/// Settings of the protocol VRRP, which the cluster's own heartbeats and certificates replace.
+/// VRRP protocol settings, which the cluster's own heartbeats and certificates replace.
 const PROTOCOL: &str = "virtual_router_id advert_int authentication unicast_src_ip unicast_peer mcast_src_ip version \
     router_id state enable_script_security";
 
@@ -20,7 +20,7 @@ struct Translation<'f> {
 
 pub(crate) fn translate(text: &str, report: &mut Report) -> Result<Draft, Unreadable> {
     let file = syntax::parse(text)?;
-    let by_name = |keyword| file.all(keyword).map(|it| (it.word(1), it)).collect::<BTreeMap<_, _>>();
+    let by_name = |keyword| file.all(keyword).map(|statement| (statement.word(1), statement)).collect::<BTreeMap<_, _>>();
     let (instances, mut translation) =
         (by_name("vrrp_instance"), Translation { scripts: by_name("vrrp_script"), report });
     let synced: std::collections::BTreeSet<_> = file.all("vrrp_sync_group").flat_map(member_names).collect();
@@ -37,7 +37,7 @@ pub(crate) fn translate(text: &str, report: &mut Report) -> Result<Draft, Unread
                         Some(instance) => parts.push(instance),
                         None => translation
                             .report
-                            .no_equivalent(&statement.origin(), format!("there is no instance `{name}`")),
+                            .no_equivalent(&statement.origin(), format!("instance `{name}` does not exist")),
                     }
                 }
                 sections.push(translation.group(&parts));
@@ -49,30 +49,30 @@ pub(crate) fn translate(text: &str, report: &mut Report) -> Result<Draft, Unread
 }
 
 fn member_names(sync_group: &Statement) -> impl Iterator<Item = &str> {
-    sync_group.all("group").flat_map(|it| &it.block).flat_map(|it| &it.words).map(String::as_str)
+    sync_group.all("group").flat_map(|statement| &statement.block).flat_map(|statement| &statement.words).map(String::as_str)
 }
 
 impl Translation<'_> {
     fn leave_out(&mut self, statement: &Statement) {
         let (keyword, origin) = (statement.word(0), statement.origin());
         let advice = match keyword {
-            _ if PROTOCOL.split_whitespace().any(|it| it == keyword) || keyword.contains("garp") => {
-                return self.report.differs(&origin, "it is not needed without VRRP");
+            _ if PROTOCOL.split_whitespace().any(|name| name == keyword) || keyword.contains("garp") => {
+                return self.report.differs(&origin, "this setting is not needed without VRRP");
             }
             _ if keyword.starts_with("smtp_") || keyword == "notification_email_from" => {
-                return self.report.differs(&origin, "mails go through the node's sendmail, for all groups");
+                return self.report.differs(&origin, "email for all groups is sent through the node's sendmail");
             }
             _ if keyword.starts_with("notify") => {
-                "add the service that it starts to the group, or a [[notify]] with a command"
+                "add the service that the script starts to the group, or add a [[notify]] with a command"
             }
-            _ if keyword.contains("track_") => "write a [[check]] for it, and a rule in the group",
+            _ if keyword.contains("track_") => "add a [[check]] for the tracked item, and a rule to the group",
             "virtual_server" | "virtual_server_group" => {
-                "Steadfast balances no load; keep keepalived for this block, or add HAProxy to the group"
+                "Steadfast is not a load balancer; keep keepalived for this block, or add HAProxy to the group"
             }
-            "virtual_routes" => "add a resource of the type ocf:heartbeat:Route to the group",
-            "include" => "other files are not read; join them into one, and import that",
-            "use_vmac" => "the address moves without its MAC address, and neighbours are told",
-            _ => "there is no such setting",
+            "virtual_routes" => "add a resource of type ocf:heartbeat:Route to the group",
+            "include" => "included files are not read; concatenate them and import the result",
+            "use_vmac" => "the virtual IP moves without its MAC address, and is announced to the neighbours",
+            _ => "Steadfast has no equivalent setting",
         };
         self.report.no_equivalent(&origin, advice);
     }
@@ -81,11 +81,11 @@ impl Translation<'_> {
         globals
             .block
             .iter()
-            .filter(|it| it.word(0) != "notification_email")
-            .for_each(|it| self.leave_out(it));
+            .filter(|setting| setting.word(0) != "notification_email")
+            .for_each(|setting| self.leave_out(setting));
         let list = globals.all("notification_email").next()?;
         let mut section = Section::named("[[notify]]", "mail", &list.origin());
-        section.set("mail", quoted_list(&list.block.iter().flat_map(|it| &it.words).collect::<Vec<_>>()));
+        section.set("mail", quoted_list(&list.block.iter().flat_map(|line| &line.words).collect::<Vec<_>>()));
         self.report.same(&list.origin());
         Some(section)
     }
@@ -94,7 +94,7 @@ impl Translation<'_> {
         let origin = script.origin();
         let mut section = Section::named("[[check]]", &valid_name(script.word(1)), &origin);
         self.report.same(&origin);
-        let line = script.all("script").last().map(|it| it.words[1..].join(" ")).unwrap_or_default();
+        let line = script.all("script").last().map(|setting| setting.words[1..].join(" ")).unwrap_or_default();
         let line = printable("command", &line, &origin, self.report);
         let words = split(line, "")
             .filter(|_| line.starts_with('/') && !line.contains(['|', '&', ';', '<', '>', '$']));
@@ -111,7 +111,7 @@ impl Translation<'_> {
                 (key @ ("fall" | "rise"), Ok(count)) => section.set(key, count),
                 ("script" | "weight", _) => {}
                 ("user", _) => {
-                    self.report.differs(&origin, "it runs as root; begin its command with /usr/sbin/runuser");
+                    self.report.differs(&origin, "the check runs as root; prefix it with /usr/sbin/runuser");
                 }
                 _ => self.leave_out(setting),
             }
@@ -119,7 +119,7 @@ impl Translation<'_> {
         section
     }
 
-    /// `parts` are an instance, or a sync group with its instances.
+    /// Builds a group. `parts` is either one instance, or a sync group followed by its instances.
     fn group(&mut self, parts: &[&Statement]) -> Section {
         let mut group = Section::named("[[group]]", &valid_name(parts[0].word(1)), &parts[0].origin());
         let preempts = parts.iter().all(|part| part.setting("nopreempt").is_none());
@@ -129,12 +129,16 @@ impl Translation<'_> {
             for setting in &part.block {
                 match setting.word(0) {
                     "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
-                        group.children.extend(setting.block.iter().map(|it| self.address(it, part.setting("interface"))));
+                        let addresses = setting.block.iter().map(|line| self.address(line, part.setting("interface")));
+                        group.children.extend(addresses);
                     }
-                    "track_script" => group.children.extend(setting.block.iter().filter_map(|it| self.tracking_rule(it))),
+                    "track_script" => {
+                        group.children.extend(setting.block.iter().filter_map(|line| self.tracking_rule(line)));
+                    }
                     "priority" => self.report.differs(
                         &setting.origin(),
-                        "this file knows one node; write the priorities of all into the group, such as scores = { n1 = 101, n2 = 100 }",
+                        "this file describes only one node; add the priorities of all nodes to the group, such as \
+                         scores = { n1 = 101, n2 = 100 }",
                     ),
                     "interface" | "nopreempt" | "preempt" | "group" => {}
                     _ => self.leave_out(setting),
@@ -158,7 +162,7 @@ impl Translation<'_> {
         }
         self.report.same(&origin);
         if line.words.len() > if line.option("dev").is_some() { 3 } else { 1 } {
-            self.report.differs(&origin, "of its options only `dev` is kept");
+            self.report.differs(&origin, "address options other than `dev` are not imported");
         }
         section
     }
@@ -166,16 +170,16 @@ impl Translation<'_> {
     fn tracking_rule(&mut self, tracked: &Statement) -> Option<Section> {
         let origin = tracked.origin();
         let Some(script) = self.scripts.get(tracked.word(0)) else {
-            self.report.no_equivalent(&origin, "there is no vrrp_script of this name");
+            self.report.no_equivalent(&origin, "no vrrp_script has this name");
             return None;
         };
         let weighted =
-            [tracked].into_iter().chain(script.all("weight")).find(|it| it.option("weight").is_some());
-        let Ok(weight) = weighted.and_then(|it| it.option("weight")).unwrap_or("0").parse::<i16>() else {
-            self.report.no_equivalent(&origin, "its weight is no number");
+            [tracked].into_iter().chain(script.all("weight")).find(|line| line.option("weight").is_some());
+        let Ok(weight) = weighted.and_then(|line| line.option("weight")).unwrap_or("0").parse::<i16>() else {
+            self.report.no_equivalent(&origin, "the weight is not a number");
             return None;
         };
-        let is_reversed = weighted.is_some_and(|it| it.option("reverse").is_some());
+        let is_reversed = weighted.is_some_and(|line| line.option("reverse").is_some());
         let mut rule = Section::new("[[group.rule]]", &origin);
         rule.insert(
             "node",

@@ -1,10 +1,12 @@
-//! Translates the configuration of another cluster into a declarative file, and reports what became of each part.
+//! Translates the configuration of another cluster manager into a cluster configuration, and reports the result for
+//! each part.
 //!
-//! * `xml` and `crmsh` read a Pacemaker configuration into one tree, which `pacemaker` translates. `keepalived` has its own.
-//! * `draft` is the file that they write. It is checked like any other, and refused lines move to the report.
+//! * `xml` and `crmsh` parse a Pacemaker configuration into a common tree, which `pacemaker` translates. `keepalived`
+//!   has its own parser.
+//! * `draft` is the output file. It is validated like any other configuration, and rejected lines are reported.
 //! * [`compare`] plans the imported cluster in the state that a CIB describes.
 //!
-//! Nothing is lost in silence, and no text that looks like a password leaves this crate (`secrets`).
+//! Nothing is dropped without a finding, and no text that looks like a password leaves this crate (`secrets`).
 
 pub mod compare;
 mod crmsh;
@@ -23,11 +25,11 @@ use model::desired::ClusterSpec;
 /// The result of an import.
 #[derive(Debug, serde::Serialize)]
 pub struct Import {
-    /// The declarative file.
+    /// The generated cluster configuration.
     pub file: String,
-    /// The fate of each part, in the order of the input's lines.
+    /// The result for each part of the input, in line order.
     pub findings: Vec<Finding>,
-    /// The meaning of the file; none if it exceeds a limit, which a finding names.
+    /// The parsed configuration; `None` if it exceeds a limit, which a finding reports.
     #[serde(skip)]
     pub spec: Option<ClusterSpec>,
     /// The state of the old cluster, if the input is a CIB with a status.
@@ -35,7 +37,7 @@ pub struct Import {
     pub state: Option<compare::OldState>,
 }
 
-/// The text of a file in UTF-8, UTF-16 or Latin-1, with any line ends.
+/// Decodes a file in UTF-8, UTF-16 or Latin-1, and normalizes its line endings.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
@@ -47,7 +49,7 @@ pub fn decode(bytes: &[u8]) -> String {
         _ => String::from_utf8(bytes.to_vec())
             .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
     };
-    // crmsh colours its output for a terminal.
+    // Strip the terminal colour codes that crmsh emits.
     let text = if !text.contains(['\x1b', '\0']) {
         text
     } else {
@@ -56,10 +58,10 @@ pub fn decode(bytes: &[u8]) -> String {
     text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n").replace('\u{a0}', " ")
 }
 
-/// Imports a CIB, the output of `crm configure show`, or a `keepalived.conf`, whichever the text is.
+/// Imports a CIB, the output of `crm configure show`, or a `keepalived.conf`. The format is detected from the text.
 ///
 /// # Errors
-/// [`Unreadable`]: it is none of them, or is cut off.
+/// [`ParseError`]: the text is in none of these formats, or is truncated.
 pub fn import(text: &str) -> Result<Import, Unreadable> {
     let begins_a_line = |words: &[&str]| {
         text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))
@@ -74,7 +76,7 @@ pub fn import(text: &str) -> Result<Import, Unreadable> {
     } else {
         return Err(Unreadable::new(
             1,
-            "this is neither a CIB, nor the output of `crm configure show`, nor a keepalived.conf",
+            "unknown format; expected a CIB, the output of `crm configure show`, or a keepalived.conf",
         ));
     };
     let (file, spec) = draft.into_valid_file(&mut report);

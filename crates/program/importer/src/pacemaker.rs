@@ -29,25 +29,25 @@ struct Node {
 struct Group {
     name: String,
     section: Section,
-    /// The old ids of its resources, in their order.
+    /// The original IDs of its resources, in order.
     members: Vec<String>,
     clones: Option<Section>,
-    /// `clone-max`, which may exceed the nodes.
+    /// `clone-max`, which may exceed the number of nodes.
     copies_max: Option<usize>,
     has_primaries: bool,
     is_interleaved: bool,
-    /// Failures after which Pacemaker bans it from a node.
+    /// The number of failures after which Pacemaker bans the group from a node.
     failures_max: i64,
-    /// By the index of the node. In an opt-in cluster, a node without a score is not possible.
+    /// The scores by node index. In an opt-in cluster, a node without a score is not a possible owner.
     scores: BTreeMap<usize, i64>,
     near: BTreeMap<String, (i64, Origin)>,
     rules: Vec<Section>,
     priority: i64,
-    /// The groups of its `runs_with`, each with its spelling there.
+    /// The groups in its `runs_with`, each with the name that is written there.
     follows: Vec<(usize, String, Origin)>,
     /// The groups of its `never_with`.
     yields_to: Vec<usize>,
-    /// A rule keeps it from every node.
+    /// Whether a rule bans the group from every node.
     is_forbidden: bool,
     /// The ids of the members that were stopped while the group ran.
     stopped_members: Vec<String>,
@@ -67,17 +67,17 @@ struct Translation<'c> {
     cluster: Section,
     nodes: Vec<Node>,
     groups: Vec<Group>,
-    /// The groups that each id of a resource, template or tag stands for.
+    /// The groups that each resource, template or tag ID refers to.
     by_id: BTreeMap<String, Vec<usize>>,
     /// The ids of fence resources and of their clones and groups.
     fences: BTreeSet<String>,
     /// The primitives below each id.
     primitives: BTreeMap<String, Vec<String>>,
-    /// By the id of the primitive.
+    /// `failure-timeout` by primitive ID.
     failure_timeouts_ms: BTreeMap<String, u64>,
     /// Primitives with the meta attribute `container`.
     contained: Vec<(&'c str, &'c Element)>,
-    /// Whether a rule asks for the name of a node, which is then written as an attribute.
+    /// Whether a rule tests the node name, which is then written as a node attribute.
     needs_uname: bool,
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn translate(
     let configuration = root.all("configuration").next().or((root.name == "configuration").then_some(root));
     let configuration = configuration.ok_or(Unreadable::new(
         root.line,
-        "this XML has no <configuration>; `cibadmin -Q` prints a whole CIB",
+        "the XML has no <configuration> element; use `cibadmin -Q` to print the whole CIB",
     ))?;
     let cib = Cib::new(configuration);
     let mut pairs = |section, set| cib.pairs(configuration.all(section), set, report);
@@ -124,16 +124,16 @@ impl<'c> Translation<'c> {
         let origin = constraint.origin();
         let added = match constraint.name.as_str() {
             _ if constraint.all("lifetime").next().is_some() => {
-                Err("`lifetime` does not exist; use a rule with `until`".to_owned())
+                Err("`lifetime` is not supported; use a rule with `until`".to_owned())
             }
             "rsc_location" => self.add_location(constraint),
             "rsc_colocation" => self.add_colocation(constraint),
             "rsc_order" => self.add_order(constraint),
             "rsc_ticket" => {
-                Err("there are no tickets: a cluster covers one site, and people move services between sites"
+                Err("tickets are not supported; a cluster covers one site, and moves between sites are manual"
                     .to_owned())
             }
-            other => Err(format!("<{other}> is no known constraint")),
+            other => Err(format!("unknown constraint type <{other}>")),
         };
         match added {
             Ok(()) => self.report.same(&origin),
@@ -148,25 +148,25 @@ impl<'c> Translation<'c> {
             .iter()
             .map(|(name, _)| name)
             .chain(element.children.iter().map(|child| &child.name));
-        for name in names.filter(|name| *name != "id" && !known.split(' ').any(|it| it == *name)) {
-            self.report.differs(origin, format!("its `{name}` has no equivalent, and is ignored"));
+        for name in names.filter(|name| *name != "id" && !known.split(' ').any(|key| key == *name)) {
+            self.report.differs(origin, format!("`{name}` has no equivalent and is ignored"));
         }
     }
 
-    /// The groups that an id in a constraint stands for. One that was not imported is reported.
+    /// Returns the groups that an ID in a constraint refers to. Reports an ID that was not imported.
     fn groups_of(&mut self, id: &str, origin: &Origin) -> Vec<usize> {
         let found = self.by_id.get(id).cloned().unwrap_or_default();
         match found.as_slice() {
             [] if self.fences.contains(id) => self
                 .report
                 .differs(origin, "fence devices are not placed or ordered: every node can use them"),
-            [] => self.report.no_equivalent(origin, format!("it names `{id}`, which is not in the new file")),
-            [one] if self.groups[*one].members.iter().skip(1).any(|member| member == id) => {
+            [] => self.report.no_equivalent(origin, format!("`{id}` is referenced but was not imported")),
+            [index] if self.groups[*index].members.iter().skip(1).any(|member| member == id) => {
                 self.report.differs(
                     origin,
                     format!(
-                        "it holds for the whole group {}, not only from `{id}` on",
-                        self.groups[*one].name
+                        "the constraint applies to the whole group {}, not only to `{id}` and later members",
+                        self.groups[*index].name
                     ),
                 );
             }
@@ -201,7 +201,7 @@ impl<'c> Translation<'c> {
 }
 
 impl Group {
-    /// Keeps it, or its primary, from every node.
+    /// Adds a rule that bans the group, or only its primary, from every node.
     fn forbid(&mut self, only_primary: bool, why: &str) {
         if self.is_forbidden {
             return;
@@ -222,9 +222,9 @@ impl Group {
         (0..nodes.len()).filter(is_possible).map(|index| &nodes[index]).collect()
     }
 
-    /// Whether the member with this id, or else the group as a whole, lacks a member that was stopped.
+    /// Whether the member with this ID was stopped. For any other ID, whether any member of the group was stopped.
     fn is_partly_stopped(&self, id: &str) -> bool {
-        let has = |ids: &[String]| ids.iter().any(|it| it == id);
+        let has = |ids: &[String]| ids.iter().any(|member| member == id);
         has(&self.stopped_members) || !self.stopped_members.is_empty() && !has(&self.members)
     }
 

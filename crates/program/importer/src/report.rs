@@ -3,35 +3,35 @@
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-/// The fate of a part of the old configuration.
+/// The result of importing one part of the old configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// It has no equivalent, and is not in the file.
+    /// The part has no equivalent and is not in the file.
     NoEquivalent,
-    /// It is in the file and behaves otherwise, or needs a step by hand.
+    /// The part is in the file, but behaves differently or needs a manual step.
     Differs,
-    /// It is in the file with the same meaning.
+    /// The part is in the file with the same meaning.
     Same,
 }
 
 /// A line of the report.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Finding {
-    /// The line of the input, from 1.
+    /// The line number in the input, starting at 1.
     pub line: u32,
     /// The name of the part.
     pub subject: String,
-    /// Its fate.
+    /// The result of the import.
     pub verdict: Verdict,
-    /// How it differs, or what to do instead; empty if it is the same.
+    /// The difference or the suggested alternative; empty if the meaning is the same.
     pub text: String,
 }
 
-/// The input cannot be read as a whole. It is never quoted, because it may hold passwords.
+/// The input cannot be parsed. The error never quotes the input, which may contain passwords.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreadable {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: u32,
     /// The reason.
     pub reason: &'static str,
@@ -58,7 +58,7 @@ impl Report {
         self.0.insert(Finding { line: origin.line, subject: origin.subject.clone(), verdict, text });
     }
 
-    /// Holds unless something else is said of the same part.
+    /// Records an exact translation. Any other finding for the same part overrides it.
     pub(crate) fn same(&mut self, origin: &Origin) {
         self.add(origin, Verdict::Same, String::new());
     }
@@ -73,8 +73,8 @@ impl Report {
 
     pub(crate) fn into_findings(self) -> Vec<Finding> {
         let mut findings: Vec<Finding> = self.0.into_iter().collect();
-        findings.dedup_by(|it, before| {
-            it.verdict == Verdict::Same && (it.line, &it.subject) == (before.line, &before.subject)
+        findings.dedup_by(|finding, before| {
+            finding.verdict == Verdict::Same && (finding.line, &finding.subject) == (before.line, &before.subject)
         });
         findings
     }

@@ -1,11 +1,11 @@
-//! Recognises passwords, by the name of their parameter or by their shape. In doubt a value counts as one.
+//! Detects passwords by parameter name or by the form of the value. When in doubt, a value is treated as a password.
 
 use crate::report::{Origin, Report};
 use crate::words::pattern;
 use regex_lite::Regex;
 use std::sync::LazyLock;
 
-/// Stands in the file for a value that was withheld.
+/// Replaces a redacted value in the file.
 const PLACEHOLDER: &str = "CHANGE-ME";
 
 pub(crate) fn is_secret(name: &str, value: &str) -> bool {
@@ -26,14 +26,14 @@ pub(crate) fn is_secret(name: &str, value: &str) -> bool {
         && (names_a_secret && !names_a_file || !is_plain && VALUE.is_match(&format!(" {value}")))
 }
 
-/// The value, or a placeholder with a line in the report.
+/// Returns the value. If it may be a secret, returns a placeholder instead and adds a finding.
 pub(crate) fn printable<'v>(name: &str, value: &'v str, origin: &Origin, report: &mut Report) -> &'v str {
     if !is_secret(name, value) {
         return value;
     }
     report.differs(
         origin,
-        format!("`{name}` may hold a password and is not printed; replace {PLACEHOLDER} in the file"),
+        format!("`{name}` may contain a password and was redacted; replace {PLACEHOLDER} in the file"),
     );
     PLACEHOLDER
 }

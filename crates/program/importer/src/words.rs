@@ -1,6 +1,7 @@
 //! Splits lines into words as a shell does, converts names and times, and compiles constant patterns.
 
-/// The words of a line without their quotes. A word that begins with one of `comments` ends it. None if a quote is open.
+/// Splits a line into unquoted words. A word that begins with a character in `comments` ends the line. Returns `None`
+/// for an unterminated quote.
 pub(crate) fn split(line: &str, comments: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut chars = line.chars().peekable();
@@ -35,7 +36,7 @@ pub(crate) fn dns_label(old: &str) -> String {
     label[..label.len().min(63)].trim_end_matches('-').to_owned()
 }
 
-/// A time of Pacemaker in milliseconds: `20`, `20s`, `2min`, `PT1M`.
+/// Parses a Pacemaker duration (`20`, `20s`, `2min`, `PT1M`) into milliseconds.
 pub(crate) fn milliseconds(text: &str) -> Option<u64> {
     let text = text.trim().to_lowercase();
     let text = text.trim_start_matches("pt");
@@ -50,7 +51,7 @@ pub(crate) fn milliseconds(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(unit_ms)
 }
 
-/// A time as the declarative file has it.
+/// Formats a duration in the syntax of the cluster configuration.
 pub(crate) fn duration(ms: u64) -> String {
     let unit = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")]
         .into_iter()
@@ -59,7 +60,7 @@ pub(crate) fn duration(ms: u64) -> String {
     format!("{}{name}", ms / unit_ms)
 }
 
-/// A pattern that is a constant of this crate; the tests use each.
+/// Compiles a constant regular expression. The tests exercise every pattern.
 pub(crate) fn pattern(text: &str) -> regex_lite::Regex {
-    regex_lite::Regex::new(text).expect("a constant pattern")
+    regex_lite::Regex::new(text).expect("constant patterns are valid")
 }

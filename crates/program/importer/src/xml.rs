@@ -1,10 +1,10 @@
-//! A tree of XML elements with their lines.
+//! Parses XML into a tree of elements with line numbers.
 
 use crate::report::{Origin, Unreadable};
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
-/// A CIB nests a dozen deep. The limit bounds every recursion over the tree.
+/// A CIB is about a dozen levels deep. The limit bounds every recursion over the tree.
 const DEPTH_MAX: usize = 48;
 
 #[derive(Debug, Clone, Default)]
@@ -59,7 +59,7 @@ fn element(start: &BytesStart<'_>, line: u32) -> Option<Element> {
     Some(element)
 }
 
-/// The root element.
+/// Parses a document, and returns its root element.
 pub(crate) fn parse(text: &str) -> Result<Element, Unreadable> {
     let (mut reader, mut open, mut root) = (Reader::from_str(text), Vec::<Element>::new(), None);
     let (mut line, mut counted) = (1, 0);
@@ -67,10 +67,10 @@ pub(crate) fn parse(text: &str) -> Result<Element, Unreadable> {
         let position = (reader.buffer_position() as usize).clamp(counted, text.len());
         line += text.as_bytes()[counted..position].iter().filter(|byte| **byte == b'\n').count() as u32;
         counted = position;
-        let malformed = || Unreadable::new(line, "the XML is malformed or cut off here");
+        let malformed = || Unreadable::new(line, "the XML is malformed or truncated here");
         let closed = match reader.read_event().map_err(|_| malformed())? {
             Event::Start(_) if open.len() == DEPTH_MAX => {
-                return Err(Unreadable::new(line, "the XML nests too deep"));
+                return Err(Unreadable::new(line, "the XML is nested too deeply"));
             }
             Event::Start(start) => {
                 open.push(element(&start, line).ok_or_else(malformed)?);

@@ -1,4 +1,4 @@
-//! Passwords, encodings, and files that are cut off, deep or huge.
+//! Tests of passwords, encodings, and truncated, deeply nested or very large files.
 
 use crate::{CIB, CRM, KEEPALIVED, imported};
 use importer::{decode, import};
@@ -7,7 +7,7 @@ use importer::{decode, import};
 fn no_password_is_printed_wherever_a_file_is_cut() {
     for sample in [CIB, CRM, KEEPALIVED] {
         for (end, _) in sample.match_indices([' ', '\n', '2']) {
-            let printed = import(&sample[..end]).map(|it| format!("{}{:?}", it.file, it.findings));
+            let printed = import(&sample[..end]).map(|result| format!("{}{:?}", result.file, result.findings));
             assert!(!format!("{printed:?}").contains("hunter"), "{printed:?}");
             assert!(sample != CIB || printed.is_err() || end == sample.len() - 1, "accepted {end} bytes");
         }

@@ -1,9 +1,9 @@
-//! The features of a CIB, one by one.
+//! Tests of individual CIB features.
 
 use crate::{CIB, assert_finding, assert_group, imported};
 use importer::{Import, Verdict};
 
-/// Three nodes and the primitives `a` to `d`. The arguments stand in the lines 2, 3 and 4.
+/// Imports a CIB with three nodes and the primitives `a` to `d`. The arguments appear on lines 2, 3 and 4.
 fn cluster(properties: &str, resources: &str, constraints: &str) -> Import {
     let nodes = [1, 2, 3].map(|n| format!("<node id='{n}' uname='n{n}'/>")).concat();
     let plain =
@@ -131,12 +131,12 @@ fn the_old_element_master_is_a_clone_with_a_primary() {
 #[test]
 fn a_constraint_that_is_left_out_is_reported_with_its_line() {
     for (constraint, words) in [
-        ("<rsc_ticket rsc='a' ticket='t'/>", "no tickets"),
-        ("<rsc_wish rsc='a'/>", "no known constraint"),
+        ("<rsc_ticket rsc='a' ticket='t'/>", "tickets are not supported"),
+        ("<rsc_wish rsc='a'/>", "unknown constraint type"),
         ("<rsc_order first='a' then='z'/>", "`z`"),
         ("<rsc_order first='a' then='b'/><rsc_order first='b' then='a'/>", "only a comment"),
         ("<rsc_location rsc='a' node='n9' score='1'/>", "`n9`"),
-        ("<rsc_location rsc='a' node='n1' score='much'/>", "no number"),
+        ("<rsc_location rsc='a' node='n1' score='much'/>", "not a number"),
         ("<rsc_location rsc='a'><rule id-ref='gone'/></rsc_location>", "`gone`"),
         (
             "<rsc_location rsc='a'><rule id='r' score='1'><rule id-ref='r'/></rule></rsc_location>",
@@ -155,8 +155,8 @@ fn every_single_failure_is_planned_from_the_recorded_state() {
     assert_eq!(state.recorded_placement()["web"], [("n2".to_owned(), false)]);
     let outcomes: Vec<_> = state
         .single_failures()
-        .map(|it| {
-            format!("{}: {}", it.title, it.state.planned_placement(&spec, planner::Now::at(0, 0))["web"][0].0)
+        .map(|failure| {
+            format!("{}: {}", failure.title, failure.state.planned_placement(&spec, planner::Now::at(0, 0))["web"][0].0)
         })
         .collect();
     assert_eq!(outcomes, ["n1 is lost: n2", "n2 is lost: n1", "web fails on n2: n1"]);

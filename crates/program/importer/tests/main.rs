@@ -11,21 +11,21 @@ const CIB: &str = include_str!("samples/cib.xml");
 const CRM: &str = include_str!("samples/crm.txt");
 const KEEPALIVED: &str = include_str!("samples/keepalived.conf");
 
-/// An import whose file `apply` accepts.
+/// Imports the text, and checks that `apply` would accept the result.
 fn imported(text: &str) -> Import {
     let import = importer::import(text).unwrap();
     declaration::parse(&import.file).unwrap();
     import
 }
 
-/// The group of this name has these lines, and not as comments.
+/// Asserts that the named group contains these lines, and that they are not commented out.
 #[track_caller]
 fn assert_group(import: &Import, name: &str, lines: &[&str]) {
-    let group = import.file.split("\n[[group]]\n").find(|it| it.starts_with(&format!("name = \"{name}\"")));
+    let group = import.file.split("\n[[group]]\n").find(|section| section.starts_with(&format!("name = \"{name}\"")));
     for line in lines {
         let line = format!("\n{}\n", line.replace('\'', "\""));
         assert!(
-            group.is_some_and(|it| it.contains(&line)),
+            group.is_some_and(|section| section.contains(&line)),
             "{name} lacks {line}{}{:?}",
             import.file,
             import.findings
@@ -36,6 +36,6 @@ fn assert_group(import: &Import, name: &str, lines: &[&str]) {
 #[track_caller]
 fn assert_finding(import: &Import, line: u32, verdict: Verdict, words: &str) {
     let found =
-        import.findings.iter().any(|it| (it.line, it.verdict) == (line, verdict) && it.text.contains(words));
+        import.findings.iter().any(|finding| (finding.line, finding.verdict) == (line, verdict) && finding.text.contains(words));
     assert!(found, "{line} {verdict:?} {words}: {:?}", import.findings);
 }

@@ -23,7 +23,7 @@ fn a_database_on_drbd_is_read_in_old_and_new_spelling() {
         &["node = { pingd = 'not set' }\nthen = 'never'", "node = { pingd = '<= 0' }\nthen = 'never'"],
     );
     assert_finding(&import, 19, Verdict::NoEquivalent, "agent=fence_ipmilan");
-    assert!(!import.file.contains("refused"), "{}", import.file);
+    assert!(!import.file.contains("rejected"), "{}", import.file);
     let newer = CRM
         .replace("ms storage", "clone storage")
         .replace("master-max", "promotable=true promoted-max")
@@ -57,7 +57,7 @@ fn an_instance_of_keepalived_becomes_a_group_with_a_check_and_a_mail() {
     );
     assert_group(&import, "VI_1", &["failback = 'immediate'", "node = { haproxy = 'failed' }\nthen = -2"]);
     assert_finding(&import, 18, Verdict::Differs, "scores");
-    assert_finding(&import, 30, Verdict::NoEquivalent, "balances no load");
+    assert_finding(&import, 30, Verdict::NoEquivalent, "not a load balancer");
     let spec = import.spec.unwrap();
     assert_eq!(spec.checks[0].command, ["/usr/bin/pgrep", "haproxy"]);
     assert_eq!((spec.checks[0].interval_ms, spec.checks[0].fall, spec.notify.len()), (2_000, 3, 1));
@@ -108,5 +108,5 @@ fn an_order_of_clones_that_disagree_on_interleave_differs() {
 #[test]
 fn a_priority_that_is_lowered_for_an_anti_colocation_is_reported() {
     let text = "primitive a Dummy\nprimitive b Dummy\ncolocation apart -inf: b a";
-    assert_finding(&imported(text), 2, Verdict::Differs, "its priority is -1 instead of 0");
+    assert_finding(&imported(text), 2, Verdict::Differs, "the priority is -1 instead of 0");
 }

@@ -1,4 +1,4 @@
-//! The statements `location`, `colocation` and `order` of crmsh. None stands for a statement that is not understood.
+//! Parses the crmsh statements `location`, `colocation` and `order`. `None` means that a statement cannot be parsed.
 
 use crate::xml::Element;
 
@@ -61,7 +61,7 @@ fn rule(mut words: &[&str], line: u32) -> Option<Element> {
     }
     rule.children = words
         .split(|word| ["and", "or"].contains(word))
-        .map(|it| expression(it, line))
+        .map(|operands| expression(operands, line))
         .collect::<Option<_>>()?;
     Some(rule)
 }
@@ -71,7 +71,7 @@ fn expression(words: &[&str], line: u32) -> Option<Element> {
         Some(Element::new(
             name,
             line,
-            &pairs.iter().map(|it| it.split_once('=')).collect::<Option<Vec<_>>>()?,
+            &pairs.iter().map(|pair| pair.split_once('=')).collect::<Option<Vec<_>>>()?,
         ))
     };
     let date = |attributes: &[(&str, &str)]| Element::new("date_expression", line, attributes);
@@ -85,11 +85,11 @@ fn expression(words: &[&str], line: u32) -> Option<Element> {
             Element { children: vec![with_pairs("date_spec", pairs)?], ..date(&[]) }
         }
         ["date", "in" | "in_range", ref pairs @ ..]
-            if pairs.iter().all(|it| it.starts_with("start=") || it.starts_with("end=")) =>
+            if pairs.iter().all(|pair| pair.starts_with("start=") || pair.starts_with("end=")) =>
         {
             with_pairs("date_expression", pairs)?
         }
-        // A type may stand before the operation: `number:lte`.
+        // The operation can have a type prefix, as in `number:lte`.
         [attribute, operation, value] => Element::new(
             "expression",
             line,
@@ -104,7 +104,7 @@ fn expression(words: &[&str], line: u32) -> Option<Element> {
     })
 }
 
-/// A colocation or an order.
+/// Parses a colocation or order constraint.
 pub(super) fn relation(mut element: Element, words: &[&str]) -> Option<Element> {
     let spaced =
         words.join(" ").replace('(', " ( ").replace(')', " ) ").replace('[', " [ ").replace(']', " ] ");

@@ -14,7 +14,7 @@ pub(super) struct Statement {
 }
 
 impl Statement {
-    /// A word by its place; empty if there is none.
+    /// Returns the word at `index`; empty if there is none.
     pub(super) fn word(&self, index: usize) -> &str {
         self.words.get(index).map_or("", String::as_str)
     }
@@ -25,15 +25,15 @@ impl Statement {
     }
 
     pub(super) fn all(&self, keyword: &'static str) -> impl Iterator<Item = &Statement> {
-        self.block.iter().filter(move |it| it.word(0) == keyword)
+        self.block.iter().filter(move |statement| statement.word(0) == keyword)
     }
 
     /// The first argument of a keyword in its block.
     pub(super) fn setting(&self, keyword: &'static str) -> Option<&str> {
-        self.all(keyword).last().map(|it| it.word(1))
+        self.all(keyword).last().map(|statement| statement.word(1))
     }
 
-    /// Names the keyword alone, because its arguments may be passwords; of a block also its name.
+    /// Identifies the statement by its keyword and, for a block, its name. Other arguments may be passwords.
     pub(super) fn origin(&self) -> Origin {
         let keyword = self.word(0).split('=').next().unwrap_or_default();
         let name = if self.block.is_empty() { "" } else { self.word(1) };
@@ -41,23 +41,23 @@ impl Statement {
     }
 }
 
-/// The whole file, as the block of a statement without words.
+/// Parses the whole file into the block of a statement that has no words.
 pub(super) fn parse(text: &str) -> Result<Statement, Unreadable> {
     let (mut current, mut outer) = (Statement::default(), Vec::new());
     for (line, text) in (1..).zip(text.lines()) {
         let mut begins = true;
-        for word in split(text, "#!").ok_or(Unreadable::new(line, "a quote is not closed on this line"))? {
+        for word in split(text, "#!").ok_or(Unreadable::new(line, "unterminated quote on this line"))? {
             let is_brace = word == "{" || word == "}";
             if word == "{" {
                 let opened = current.block.pop().filter(|_| outer.len() < DEPTH_MAX);
                 outer.push(std::mem::replace(
                     &mut current,
-                    opened.ok_or(Unreadable::new(line, "this block has no keyword, or nests too deep"))?,
+                    opened.ok_or(Unreadable::new(line, "this block has no keyword or is nested too deeply"))?,
                 ));
             } else if word == "}" {
                 let closed = std::mem::replace(
                     &mut current,
-                    outer.pop().ok_or(Unreadable::new(line, "this brace closes no block"))?,
+                    outer.pop().ok_or(Unreadable::new(line, "unmatched closing brace"))?,
                 );
                 current.block.push(closed);
             } else if let Some(statement) = current.block.last_mut().filter(|_| !begins) {

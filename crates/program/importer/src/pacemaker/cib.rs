@@ -16,7 +16,7 @@ pub(super) fn parse_score(text: &str) -> Option<i64> {
     }
 }
 
-/// Minus infinity beats infinity, and that beats every number.
+/// Adds scores as Pacemaker does: `-INFINITY` overrides `INFINITY`, which overrides every finite score.
 pub(super) fn add_scores(a: i64, b: i64) -> i64 {
     match (a.min(b), a.max(b)) {
         (least, _) if least <= -INFINITY => -INFINITY,
@@ -41,7 +41,7 @@ pub(super) fn is_unpromoted(role: &str) -> bool {
     ["unpromoted", "slave"].contains(&role.to_lowercase().as_str())
 }
 
-/// The `<nvpair>` that counts for each name.
+/// The effective `<nvpair>` for each name.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Pairs<'c>(pub(super) BTreeMap<String, &'c Element>);
 
@@ -87,14 +87,14 @@ impl<'c> Cib<'c> {
     /// The element, or the one that its `id-ref` names.
     pub(super) fn resolve(&self, element: &'c Element) -> Result<&'c Element, String> {
         let Some(id) = element.get("id-ref") else { return Ok(element) };
-        self.find(&element.name, id).ok_or_else(|| format!("it refers to `{id}`, which does not exist"))
+        self.find(&element.name, id).ok_or_else(|| format!("the referenced element `{id}` does not exist"))
     }
 
     pub(super) fn resolve_or_report(&self, element: &'c Element, report: &mut Report) -> Option<&'c Element> {
         self.resolve(element).map_err(|why| report.no_equivalent(&element.origin(), why)).ok()
     }
 
-    /// The pairs in the sets of a kind. The first parent, and in it the set with the highest score, goes first.
+    /// Collects the pairs in all sets of a kind. Earlier parents take precedence, then sets with higher scores.
     pub(super) fn pairs(
         &self,
         parents: impl IntoIterator<Item = &'c Element>,

@@ -26,14 +26,19 @@ impl<'c> Translation<'c> {
                 | ("no-quorum-policy", "stop")
                 | ("placement-strategy", "default" | "balanced") => self.report.same(&origin),
                 ("no-quorum-policy", _) => {
-                    self.report.differs(&origin, "a node without a quorum always stops its groups; give two nodes a third vote");
+                    self.report.differs(
+                        &origin,
+                        "a node without quorum always stops its groups; add a tiebreaker to a two-node cluster",
+                    );
                 }
-                ("placement-strategy", _) => self.report.differs(&origin, "of equal nodes, the one with most room left is chosen"),
+                ("placement-strategy", _) => {
+                    self.report.differs(&origin, "among equal nodes, the one with the most free capacity is chosen");
+                }
                 ("stonith-enabled" | "fencing-enabled", _) => self.report.differs(
                     &origin,
-                    "only groups with shared storage need a fence or a watchdog; `steadfast apply` names them",
+                    "only groups with shared storage need fencing or a watchdog; `steadfast apply` lists them",
                 ),
-                _ => self.report.no_equivalent(&origin, "there is no such property; `profile` sets all timers"),
+                _ => self.report.no_equivalent(&origin, "unsupported property; `profile` sets all timers"),
             }
         }
         self.report_meta(&self.resource_defaults.clone());
@@ -45,7 +50,7 @@ impl<'c> Translation<'c> {
         {
             self.report.no_equivalent(
                 &pair.origin(),
-                "of the defaults of operations, only `timeout` and `on-fail` are imported",
+                "operation defaults other than `timeout` and `on-fail` are not imported",
             );
         }
     }
@@ -64,11 +69,11 @@ impl<'c> Translation<'c> {
             let name = if short_names[&short] == 1 { short } else { dns_label(node.text("uname")) };
             if ["remote", "ping"].contains(&node.text("type")) {
                 self.report
-                    .no_equivalent(&origin, "there are no remote nodes; make the machine a full member");
+                    .no_equivalent(&origin, "remote nodes are not supported; make the machine a full member");
             } else if self.nodes.len() == declaration::NODES_MAX
                 || self.nodes.iter().any(|known| known.name == name)
             {
-                self.report.no_equivalent(&origin, "another node has this name, or there are too many");
+                self.report.no_equivalent(&origin, "duplicate node name, or too many nodes");
             } else {
                 self.add_node(node, name);
             }
@@ -80,7 +85,7 @@ impl<'c> Translation<'c> {
         let mut section = Section::named("[[node]]", &name, &origin);
         self.report.same(&origin);
         if name != old_name {
-            self.report.differs(&origin, format!("it is called {name}: the name of a node is one DNS label"));
+            self.report.differs(&origin, format!("renamed to {name} because a node name must be one DNS label"));
         }
         let built_in = [("#uname", old_name.as_str()), ("#id", node.text("id")), ("#kind", "cluster")];
         let mut attributes = BTreeMap::from(built_in.map(|(key, value)| (key.to_owned(), value.to_owned())));
@@ -90,9 +95,10 @@ impl<'c> Translation<'c> {
             match (key.as_str(), pairs.flag(key)) {
                 ("standby", Some(true)) => self
                     .report
-                    .differs(&origin, format!("it is on standby: run `steadfast node drain {name}`")),
+                    .differs(&origin, format!("the node is in standby; run `steadfast node drain {name}`")),
                 ("maintenance", Some(true)) => {
-                    self.report.differs(&origin, format!("it is in maintenance: run `steadfast node pause {name}`, and `maintenance on` for its groups"));
+                    let advice = format!("run `steadfast node pause {name}`, and `maintenance on` for its groups");
+                    self.report.differs(&origin, format!("the node is in maintenance mode; {advice}"));
                 }
                 ("standby" | "maintenance", _) => {}
                 _ if key.starts_with("master-") => {}
@@ -118,8 +124,8 @@ impl<'c> Translation<'c> {
                 Ok(amount) if self.counts_utilization() => drop(amounts.insert(key, amount.into())),
                 Ok(_) => self
                     .report
-                    .differs(&pair.origin(), "it is left out: without `placement-strategy` it had no effect"),
-                Err(_) => self.report.no_equivalent(&pair.origin(), "its amount is no whole number"),
+                    .differs(&pair.origin(), "omitted because it had no effect without `placement-strategy`"),
+                Err(_) => self.report.no_equivalent(&pair.origin(), "the amount is not an integer"),
             }
         }
         amounts
@@ -127,7 +133,7 @@ impl<'c> Translation<'c> {
 
     pub(super) fn add_other_sections(&mut self, configuration: &'c Element) {
         for tag in configuration.below("tags") {
-            let groups = tag.children.iter().flat_map(|it| self.groups_of(it.text("id"), &tag.origin()));
+            let groups = tag.children.iter().flat_map(|child| self.groups_of(child.text("id"), &tag.origin()));
             let mut seen = std::collections::BTreeSet::new();
             let groups = groups.filter(|group| seen.insert(*group)).collect();
             self.by_id.insert(tag.text("id").to_owned(), groups);
@@ -137,14 +143,14 @@ impl<'c> Translation<'c> {
                 "crm_config" | "nodes" | "resources" | "constraints" | "rsc_defaults" | "op_defaults"
                 | "tags" => continue,
                 "alerts" => {
-                    "alert agents read other variables; add a [[notify]] with a mail, a web hook or a command"
+                    "alert agents expect different variables; add a [[notify]] for email, a webhook or a command"
                 }
                 "acls" => "use the roles viewer and operator: `steadfast credential create NAME --role ROLE`",
                 "fencing-topology" => {
-                    "list the files of the devices in `fence` of the node, in the order of the levels"
+                    "list the fence device files in the node's `fence`, in the order of the levels"
                 }
                 _ => {
-                    self.report.no_equivalent(&section.origin(), "this section is not known");
+                    self.report.no_equivalent(&section.origin(), "unknown section");
                     continue;
                 }
             };

@@ -1,4 +1,4 @@
-//! Effects that constraints have in Pacemaker, and that the declarative file has to spell out.
+//! Implicit effects of Pacemaker constraints, which the cluster configuration must state explicitly.
 
 use super::{Group, Node};
 use crate::draft::quoted;
@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 /// The longest chain of colocations that is followed.
 const CHAIN_MAX: usize = 16;
 
-/// Pacemaker passes a resource's preferences along a chain of colocations. The planner weighs direct followers only, so
-/// a group with preferences names the whole chain.
+/// Pacemaker propagates a resource's preferences along a chain of colocations. The planner considers only direct
+/// dependents, so a group with preferences lists the whole chain in `runs_with`.
 pub(super) fn name_whole_chains(groups: &mut [Group]) {
     for index in 0..groups.len() {
         if groups[index].scores.is_empty() && groups[index].rules.is_empty() {
@@ -25,7 +25,8 @@ pub(super) fn name_whole_chains(groups: &mut [Group]) {
     }
 }
 
-/// If one node is left for two resources that must be apart, Pacemaker gives it to the `with-rsc`. Here the priority decides.
+/// If only one node remains for two anti-colocated resources, Pacemaker gives it to the `with-rsc`. Steadfast decides
+/// by priority, so the priority of the other group is lowered.
 pub(super) fn lower_yielding_groups(groups: &mut [Group], report: &mut Report) {
     let priorities: Vec<i64> = groups.iter().map(|group| group.priority).collect();
     for index in std::iter::repeat_n(0..groups.len(), CHAIN_MAX).flatten() {
@@ -35,16 +36,17 @@ pub(super) fn lower_yielding_groups(groups: &mut [Group], report: &mut Report) {
         groups[index].priority = groups[index].priority.min(least.unwrap_or(i64::MAX));
     }
     for (group, old) in groups.iter().zip(priorities).filter(|(group, old)| group.priority != *old) {
-        let why = "so that it yields to the groups of its `never_with`; it also yields to others if capacity is short";
+        let why = "so that the group yields to those in its `never_with`; it also yields to other groups if capacity \
+                   is insufficient";
         report.differs(
             &group.section.origin(),
-            format!("its priority is {} instead of {old}, {why}", group.priority),
+            format!("the priority is {} instead of {old}, {why}", group.priority),
         );
     }
 }
 
-/// Pacemaker accepts demands that no node can meet, and leaves the resource stopped. `apply` refuses them, and the
-/// group must not start because its demand was taken out.
+/// Pacemaker accepts requirements that no node can meet, and leaves the resource stopped. `apply` rejects them, and the
+/// group must not start merely because its requirement was removed.
 pub(super) fn forbid_unrunnable_groups(
     groups: &mut [Group],
     nodes: &[Node],
@@ -53,26 +55,26 @@ pub(super) fn forbid_unrunnable_groups(
 ) {
     for index in (0..groups.len()).filter(|_| !nodes.is_empty()) {
         let group = &groups[index];
-        let has_room = |node: &&Node| {
-            group.uses.iter().all(|(key, amount)| node.capacity.get(key).is_none_or(|room| amount <= room))
+        let has_capacity = |node: &&Node| {
+            group.uses.iter().all(|(key, amount)| node.capacity.get(key).is_none_or(|capacity| amount <= capacity))
         };
-        let lacks_copies =
+        let lacks_instances =
             |other: &usize| groups[*other].copies_min > groups[*other].possible_nodes(nodes, is_opt_in).len();
         let mut possible = group.possible_nodes(nodes, is_opt_in);
         for (followed, ..) in group.follows.iter().filter(|_| !group.uses.is_empty()) {
             let theirs = groups[*followed].possible_nodes(nodes, is_opt_in);
-            possible.retain(|node| theirs.iter().any(|it| it.name == node.name));
+            possible.retain(|node| theirs.iter().any(|other| other.name == node.name));
         }
-        let why = if !group.uses.is_empty() && !possible.iter().any(has_room) {
-            "no node had room for it"
-        } else if group.waits_for.iter().any(lacks_copies) {
-            "it waited for more copies than can run"
+        let why = if !group.uses.is_empty() && !possible.iter().any(has_capacity) {
+            "no node had enough capacity for the group"
+        } else if group.waits_for.iter().any(lacks_instances) {
+            "the group waited for more instances than can run"
         } else {
             continue;
         };
         report.differs(
             &group.section.origin(),
-            format!("{why}, so a rule in the file keeps it from every node"),
+            format!("{why}, so a generated rule bans it from every node"),
         );
         groups[index].forbid(false, why);
     }

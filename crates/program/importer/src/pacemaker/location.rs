@@ -1,4 +1,4 @@
-//! Location constraints: scores and possible owners where they name nodes, rules where they ask for attributes or times.
+//! Translates location constraints: node names become scores and possible owners; attributes and times become rules.
 
 use super::Translation;
 use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_score};
@@ -8,7 +8,7 @@ use crate::report::Origin;
 use crate::xml::Element;
 use std::collections::BTreeSet;
 
-/// Stands for the value of an attribute that an agent sets, such as `pingd`.
+/// The score that replaces the value of an attribute set by an agent, such as `pingd`.
 const ATTRIBUTE_SCORE: i64 = 1_000;
 
 /// A score for the nodes that meet any of the alternatives.
@@ -25,17 +25,17 @@ impl<'c> Translation<'c> {
         let mut all = Vec::new();
         if let Some(node) = constraint.get("node") {
             if !self.nodes.iter().any(|known| known.old_name.eq_ignore_ascii_case(node)) {
-                return Err(format!("it names the node `{node}`, which is not in the new file"));
+                return Err(format!("node `{node}` is referenced but was not imported"));
             }
-            let score = parse_score(constraint.text("score")).ok_or("its score is no number")?;
+            let score = parse_score(constraint.text("score")).ok_or("the score is not a number")?;
             all.push((None, Preference { any_of: vec![Alternative::of_attribute("#uname", node)], score }));
         }
         for rule in constraint.all("rule") {
             let rule = self.cib.resolve(rule)?;
-            all.extend(self.preferences(rule, &origin)?.into_iter().map(|it| (rule.get("role"), it)));
+            all.extend(self.preferences(rule, &origin)?.into_iter().map(|preference| (rule.get("role"), preference)));
         }
         if all.is_empty() || groups.is_empty() && constraint.get("rsc").is_none() {
-            return Err("it matches no node or no resource".to_owned());
+            return Err("the constraint matches no node or no resource".to_owned());
         }
         for (group, role) in groups {
             for (of_rule, preference) in &all {
@@ -45,30 +45,30 @@ impl<'c> Translation<'c> {
         Ok(())
     }
 
-    /// The groups of a constraint, each with the role that it is about.
+    /// Returns the groups of a constraint, each with the role that the constraint applies to.
     fn located_groups(&mut self, constraint: &'c Element) -> Result<BTreeSet<(usize, &'c str)>, String> {
         let (origin, role) = (constraint.origin(), constraint.text("role"));
         let mut ids: Vec<_> = constraint.get("rsc").map(|id| (id, role)).into_iter().collect();
         for set in constraint.all("resource_set") {
             let set = self.cib.resolve(set)?;
-            ids.extend(set.children.iter().map(|it| (it.text("id"), set.get("role").unwrap_or(role))));
+            ids.extend(set.children.iter().map(|child| (child.text("id"), set.get("role").unwrap_or(role))));
         }
         let mut groups: BTreeSet<_> = ids
             .into_iter()
-            .flat_map(|(id, role)| self.groups_of(id, &origin).into_iter().map(move |it| (it, role)))
+            .flat_map(|(id, role)| self.groups_of(id, &origin).into_iter().map(move |group| (group, role)))
             .collect();
         if let Some(text) = constraint.get("rsc-pattern") {
             let pattern = regex_lite::Regex::new(text.trim_start_matches('!'))
-                .map_err(|_| "its pattern is no regular expression")?;
+                .map_err(|_| "the pattern is not a valid regular expression")?;
             let matching = self
                 .groups
                 .iter()
                 .enumerate()
-                .filter(|(_, it)| pattern.is_match(&it.name) != text.starts_with('!'));
+                .filter(|(_, group)| pattern.is_match(&group.name) != text.starts_with('!'));
             groups.extend(matching.map(|(index, _)| (index, role)));
             self.report.differs(
                 &origin,
-                "its pattern was applied to today's groups, and does not hold for later ones",
+                "the pattern was applied to the existing groups, and does not apply to groups added later",
             );
         }
         Ok(groups)
@@ -81,23 +81,23 @@ impl<'c> Translation<'c> {
         let Some(attribute) = rule.get("score-attribute") else {
             return Ok(vec![Preference {
                 any_of,
-                score: parse_score(rule.text("score")).ok_or("its score is no number")?,
+                score: parse_score(rule.text("score")).ok_or("the score is not a number")?,
             }]);
         };
         let matching =
-            self.nodes.iter().filter(|node| any_of.iter().any(|it| it.holds_for(&node.attributes)));
+            self.nodes.iter().filter(|node| any_of.iter().any(|option| option.holds_for(&node.attributes)));
         let of_nodes = matching.filter_map(|node| {
             let score = parse_score(node.attributes.get(attribute)?)?;
             Some(Preference { any_of: vec![Alternative::of_attribute("#uname", &node.old_name)], score })
         });
         let of_nodes: Vec<_> = of_nodes.collect();
         if !of_nodes.is_empty() {
-            self.report.differs(origin, format!("the present values of `{attribute}` are fixed scores now"));
+            self.report.differs(origin, format!("the current values of `{attribute}` became fixed scores"));
             return Ok(of_nodes);
         }
         self.report
             .differs(origin, format!("every value of `{attribute}` above 0 counts as {ATTRIBUTE_SCORE}"));
-        any_of.iter_mut().for_each(|it| it.node.push((attribute.to_owned(), "> 0".to_owned())));
+        any_of.iter_mut().for_each(|option| option.node.push((attribute.to_owned(), "> 0".to_owned())));
         Ok(vec![Preference { any_of, score: ATTRIBUTE_SCORE }])
     }
 
@@ -113,20 +113,20 @@ impl<'c> Translation<'c> {
             .nodes
             .iter()
             .enumerate()
-            .filter(|(_, node)| any_of.iter().any(|it| it.holds_for(&node.attributes)));
+            .filter(|(_, node)| any_of.iter().any(|option| option.holds_for(&node.attributes)));
         let is_static = any_of.iter().all(Alternative::is_static);
         if is_unpromoted(role) {
-            self.report.differs(origin, "it holds for all copies, the primary too");
+            self.report.differs(origin, "the constraint applies to all instances, including the primary");
         }
         if (1 - INFINITY..0).contains(score) && !is_primary {
             let how = if is_static {
-                "a node whose scores add up to less than 0 is no possible owner, whatever the stickiness"
+                "a node with a negative total score is not a possible owner, regardless of stickiness"
             } else {
                 "a negative score only makes a node the last choice"
             };
             self.report.differs(origin, how);
         }
-        // In an opt-in cluster a rule also admits the nodes that meet it today.
+        // In an opt-in cluster, a rule also admits the nodes that currently satisfy it.
         for (node, _) in nodes.clone().filter(|_| !is_primary && (is_static || *score >= 0)) {
             let sum = group.scores.entry(node).or_default();
             *sum = add_scores(*sum, if is_static { *score } else { 0 });
@@ -135,7 +135,7 @@ impl<'c> Translation<'c> {
             return;
         }
         if !is_static && any_of.len() > 1 && score.abs() < INFINITY {
-            self.report.differs(origin, "its score counts once for each alternative that holds");
+            self.report.differs(origin, "the score is added once for each alternative that matches");
         }
         let by_name: Vec<_> =
             nodes.map(|(_, node)| Alternative::of_attribute("#uname", &node.old_name)).collect();
@@ -145,7 +145,7 @@ impl<'c> Translation<'c> {
                 Some(rule) => group.rules.push(rule),
                 None => self
                     .report
-                    .no_equivalent(origin, "a rule has one condition for each attribute and kind of time"),
+                    .no_equivalent(origin, "a rule allows only one condition per attribute and kind of time"),
             }
         }
     }
@@ -154,8 +154,8 @@ impl<'c> Translation<'c> {
 fn rule_section(alternative: &Alternative, is_primary: bool, score: i64, origin: &Origin) -> Option<Section> {
     let (mut rule, mut seen) = (Section::new("[[group.rule]]", origin), BTreeSet::new());
     for (attribute, condition) in &alternative.node {
-        let implies_set = |(other, it): &(String, String)| {
-            other == attribute && !it.ends_with("set") && !it.starts_with("!=")
+        let implies_set = |(other, test): &(String, String)| {
+            other == attribute && !test.ends_with("set") && !test.starts_with("!=")
         };
         if condition != "set" || !alternative.node.iter().any(implies_set) {
             seen.insert((true, attribute.as_str())).then_some(())?;

@@ -7,19 +7,19 @@ use crate::secrets::printable;
 use crate::words::{duration, milliseconds, valid_name};
 use crate::xml::Element;
 
-/// The span in which failures count, for a resource whose failures never expired.
+/// The failure counting window for a resource whose failures never expired in Pacemaker.
 const FAILURE_SPAN_MS: u64 = 86_400_000;
 
 pub(super) struct Primitive<'c> {
     pub(super) id: &'c str,
     pub(super) kind: String,
     pub(super) meta: Pairs<'c>,
-    /// Itself, its template, its group and its clone: parameters are looked for in this order.
+    /// The primitive, its template, its group and its clone. Parameters are looked up in this order.
     pub(super) sources: Vec<&'c Element>,
 }
 
 impl<'c> Translation<'c> {
-    /// None, with a line in the report, if it does not become a resource.
+    /// Translates a primitive. Returns `None`, and adds a finding, if it does not become a resource.
     pub(super) fn primitive(
         &mut self,
         element: &'c Element,
@@ -29,22 +29,33 @@ impl<'c> Translation<'c> {
         let (id, origin, agent) = (element.text("id"), element.origin(), template.unwrap_or(element));
         let name = agent.text("type").rsplit('/').next().unwrap_or_default();
         let kind = match (agent.text("class"), agent.get("provider").unwrap_or("heartbeat"), name) {
-            ("ocf", "pacemaker", "remote") => Err("there are no remote nodes; make the machine a full member".to_owned()),
+            ("ocf", "pacemaker", "remote") => {
+                Err("remote nodes are not supported; make the machine a full member".to_owned())
+            }
             ("ocf", "pacemaker", "controld") => {
-                self.report.differs(&origin, "the lock manager still needs Corosync, and fence devices of its own in dlm.conf; this is untested, so prefer a file system that one node mounts");
+                self.report.differs(
+                    &origin,
+                    "the lock manager still needs Corosync and its own fence devices in dlm.conf; this is untested, \
+                     so prefer a file system that one node mounts at a time",
+                );
                 Ok(format!("ocf:pacemaker:{name}"))
             }
             ("ocf", provider, _) => Ok(format!("ocf:{provider}:{name}")),
             ("systemd" | "service", ..) => Ok(format!("systemd:{name}")),
             ("lsb" | "upstart", ..) => {
-                self.report.differs(&origin, format!("it is run as the unit of systemd `{name}`; check that each node has one"));
+                let text = format!("runs as the systemd unit `{name}`; check that the unit exists on every node");
+                self.report.differs(&origin, text);
                 Ok(format!("systemd:{name}"))
             }
             ("stonith", ..) => {
                 self.fences.insert(id.to_owned());
-                Err(format!("a fence device is no resource: write `agent={name}` and its options into a file, and name that in `fence` of its node"))
+                Err(format!(
+                    "a fence device is not a resource; write `agent={name}` and its options to a file, and list that \
+                     file in the node's `fence`"
+                ))
             }
-            _ => Err("its class or its template is not known; wrap it in a unit of systemd, or use the type `process`".to_owned()),
+            _ => Err("unknown class or template; wrap the service in a systemd unit, or use the type `process`"
+                .to_owned()),
         };
         let kind = kind.map_err(|why| self.report.no_equivalent(&origin, why)).ok()?;
         Some(Primitive { id, kind, meta, sources: [element].into_iter().chain(template).collect() })
@@ -65,7 +76,7 @@ impl<'c> Translation<'c> {
                     &format!("{} in {}", count - 1, duration(span_ms.unwrap_or(FAILURE_SPAN_MS))),
                 );
                 if span_ms.is_none() {
-                    self.report.differs(&origin, "its failures are forgotten after a day");
+                    self.report.differs(&origin, "failures of the resource now expire after one day");
                 }
             }
             _ => {}
@@ -88,7 +99,7 @@ impl<'c> Translation<'c> {
                 section.set_text("on_fail", "drain");
                 self.report.differs(
                     &section.origin(),
-                    "a failure drains its node, which is fenced only if the resource cannot be stopped",
+                    "a failure drains the node, which is fenced only if the resource cannot be stopped",
                 );
             }
             _ => {}
@@ -102,7 +113,7 @@ impl<'c> Translation<'c> {
         let all: Vec<_> =
             all.filter(|operation| parse_flag(operation.text("enabled")) != Some(false)).collect();
         let values = |name: &'static str, key: &'static str| {
-            all.iter().filter(move |it| it.text("name") == name).filter_map(move |it| it.get(key))
+            all.iter().filter(move |op| op.text("name") == name).filter_map(move |op| op.get(key))
         };
         let (origin, defaults) = (section.origin(), &self.operation_defaults);
         for (key, [plain, of_role]) in
@@ -120,24 +131,24 @@ impl<'c> Translation<'c> {
                     section.set_text("is_alive", &duration(ms));
                 }
             }
-            None => self.report.differs(&origin, "it was not monitored, and is checked every 5 s now"),
+            None => self.report.differs(&origin, "the resource was not monitored; it is now checked every 5 s"),
         }
         if values("monitor", "timeout").filter_map(milliseconds).any(|ms| ms > 40_000) {
             self.report.differs(
                 &origin,
-                "a check has failed after two tries of 20 s, which is sooner than its timeout",
+                "a health check fails after two attempts of 20 s, which is sooner than the original timeout",
             );
         }
         let on_fail = values("monitor", "on-fail").chain(defaults.get("on-fail")).next();
         self.set_on_fail(on_fail, section);
-        let has_more = |it: &&Element| {
-            !it.children.is_empty()
-                || (it.text("name") != "monitor" && !["", "restart", "fence"].contains(&it.text("on-fail")))
+        let has_more = |op: &&Element| {
+            !op.children.is_empty()
+                || (op.text("name") != "monitor" && !["", "restart", "fence"].contains(&op.text("on-fail")))
         };
         if all.iter().any(has_more) {
             self.report.differs(
                 &origin,
-                "settings of single operations are ignored, except timeout, interval and a monitor's on-fail",
+                "per-operation settings are ignored, except timeout, interval and a monitor's on-fail",
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Colocations and orders, between two resources or between sets of them.
+//! Translates colocation and order constraints between two resources or between resource sets.
 
 use super::Translation;
 use super::cib::{INFINITY, add_scores, is_promoted, is_unpromoted, parse_flag, parse_score};
@@ -29,7 +29,7 @@ impl<'c> Translation<'c> {
         self.groups_of(id, origin).into_iter().map(|group| Member { group, id, qualifier }).collect()
     }
 
-    /// The sets of a constraint. A plain one has a set for each of its `ends`: an id with its role or action.
+    /// Returns the sets of a constraint. A plain one gets a set for each of `ends`: an ID with a role or action.
     fn sets(
         &mut self,
         constraint: &'c Element,
@@ -41,7 +41,7 @@ impl<'c> Translation<'c> {
             let set = self.cib.resolve(set)?;
             self.report_unknown(set, "sequential require-all role action score resource_ref", &origin);
             let members =
-                set.children.iter().flat_map(|it| self.members(it.text("id"), set.text(qualifier), &origin));
+                set.children.iter().flat_map(|child| self.members(child.text("id"), set.text(qualifier), &origin));
             let [is_sequential, requires_all] =
                 ["sequential", "require-all"].map(|key| parse_flag(set.text(key)) != Some(false));
             sets.push(Set {
@@ -52,15 +52,15 @@ impl<'c> Translation<'c> {
             });
         }
         if sets.is_empty() {
-            sets.extend(ends.map(|(id, it)| Set {
-                members: self.members(id, it, &origin),
+            sets.extend(ends.map(|(id, role_or_action)| Set {
+                members: self.members(id, role_or_action, &origin),
                 is_sequential: false,
                 requires_all: true,
                 score: None,
             }));
         }
         if sets.iter().map(|set| set.members.len()).sum::<usize>() > MEMBERS_MAX {
-            return Err(format!("it relates more than {MEMBERS_MAX} resources; split it"));
+            return Err(format!("the constraint has more than {MEMBERS_MAX} resources; split it"));
         }
         Ok(sets)
     }
@@ -79,18 +79,18 @@ impl<'c> Translation<'c> {
         );
         if !["", "#uname"].contains(&constraint.text("node-attribute")) {
             return Err(
-                "groups share or avoid a node, not an attribute; see `apart_by` and `possible_owners`"
+                "colocation is by node, not an attribute; see `apart_by` and `possible_owners`"
                     .to_owned(),
             );
         }
         let ends = [("rsc", "rsc-role"), ("with-rsc", "with-rsc-role")]
             .map(|(id, role)| (constraint.text(id), constraint.text(role)));
         if ends.iter().all(|(id, _)| self.cib.find("template", id).or(self.cib.find("tag", id)).is_some()) {
-            return Err("Pacemaker ignored it too, because it names two templates or tags".to_owned());
+            return Err("the constraint names two templates or tags, so Pacemaker ignored it too".to_owned());
         }
         let sets = self.sets(constraint, ends, "role")?;
         let score =
-            parse_score(constraint.text("score")).or(sets[0].score).ok_or("its score is no number")?;
+            parse_score(constraint.text("score")).or(sets[0].score).ok_or("the score is not a number")?;
         // In a set each member follows the one before it. Of two sets, the first follows the second.
         for set in sets.iter().filter(|set| set.is_sequential) {
             let score = set.score.unwrap_or(score);
@@ -114,8 +114,8 @@ impl<'c> Translation<'c> {
     }
 
     fn colocate(&mut self, member: Member<'c>, with: Member<'c>, score: i64, origin: &Origin) {
-        let has_role = |it: Member<'_>, role: fn(&str) -> bool| {
-            role(it.qualifier) && self.groups[it.group].has_primaries
+        let has_role = |end: Member<'_>, role: fn(&str) -> bool| {
+            role(end.qualifier) && self.groups[end.group].has_primaries
         };
         if score == 0 || (member.group == with.group && score > 0) {
             return;
@@ -123,7 +123,7 @@ impl<'c> Translation<'c> {
         if has_role(member, is_unpromoted) {
             return self.report.no_equivalent(
                 origin,
-                "replicas cannot be placed by themselves; let the other group follow them",
+                "replicas cannot be placed independently; make the other group follow them",
             );
         }
         if has_role(member, is_promoted) {
@@ -132,13 +132,13 @@ impl<'c> Translation<'c> {
         if is_promoted(with.qualifier) && !has_role(with, is_promoted) {
             return self
                 .report
-                .no_equivalent(origin, format!("it had no effect, because `{}` is never promoted", with.id));
+                .no_equivalent(origin, format!("the constraint had no effect: `{}` is never promoted", with.id));
         }
         if has_role(with, is_unpromoted) {
             if score == -INFINITY {
-                self.report.differs(origin, "it avoids the replicas, and joins one if no other node is left");
+                self.report.differs(origin, "the group avoids the replicas, but joins one as a last resort");
             }
-            // A replica is a copy that is not the primary.
+            // A replica is an instance that is not the primary.
             let score = score.max(1 - INFINITY);
             self.relate(member.group, Member { qualifier: "", ..with }, score, origin);
             return self.relate(member.group, Member { qualifier: "Promoted", ..with }, -score, origin);
@@ -156,16 +156,19 @@ impl<'c> Translation<'c> {
                 "a primary cannot follow another clone; put both resources into one group",
             );
         }
-        self.report
-            .differs(origin, format!("it is reversed: `{}` follows the primary of `{}`", with.id, member.id));
+        let text = format!("the constraint is reversed: `{}` follows the primary of `{}`", with.id, member.id);
+        self.report.differs(origin, text);
         self.colocate(with, member, score, origin);
     }
 
-    /// A stopped member is left out of its group, which must not let those start that needed the member.
+    /// A stopped member is omitted from its group. The groups that depended on it must not start as a result.
     fn forbid_if_stopped(&mut self, dependent: usize, needed: Member<'c>, origin: &Origin) {
         if self.groups[needed.group].is_partly_stopped(needed.id) {
-            self.groups[dependent].forbid(false, "it needs a resource that was stopped");
-            self.report.differs(origin, "it needs a stopped resource, so a rule in the file keeps the dependent group from every node");
+            self.groups[dependent].forbid(false, "the group depends on a resource that was stopped");
+            self.report.differs(
+                origin,
+                "a required resource was stopped, so a generated rule bans the dependent group from every node",
+            );
         }
     }
 
@@ -220,7 +223,7 @@ impl<'c> Translation<'c> {
         let key = match constraint.text("kind").to_lowercase().as_str() {
             "serialize" => {
                 let names: Vec<_> =
-                    sets.iter().flat_map(|set| &set.members).map(|it| self.target(*it, false)).collect();
+                    sets.iter().flat_map(|set| &set.members).map(|member| self.target(*member, false)).collect();
                 self.cluster.push("one_at_a_time", quoted_list(&names), &origin);
                 return Ok(());
             }
@@ -230,14 +233,14 @@ impl<'c> Translation<'c> {
         };
         if key == "start_after" && parse_flag(constraint.text("symmetrical")) == Some(false) {
             self.report
-                .differs(&origin, "it is symmetrical now: the later group stops when the earlier one does");
+                .differs(&origin, "the order is symmetrical now: the later group stops with the earlier one");
         }
         for pair in sets.iter().filter(|set| set.is_sequential).flat_map(|set| set.members.windows(2)) {
             self.order(pair[0], pair[1], key, &origin);
         }
         sets.windows(2).for_each(|pair| self.order_sets(&pair[0], &pair[1], key, &origin));
         if parse_flag(constraint.text("require-all")) == Some(false) {
-            // Any copy of the first clone is enough, on whichever node.
+            // One instance of the first clone, on any node, is sufficient.
             for first in &sets[0].members {
                 self.groups[first.group].clones.iter_mut().for_each(|clones| clones.set("interleave", false));
             }
@@ -254,16 +257,16 @@ impl<'c> Translation<'c> {
                 }
             } else {
                 let choice: Vec<_> =
-                    earlier.members.iter().map(|it| self.target(*it, it.qualifier == "promote")).collect();
+                    earlier.members.iter().map(|member| self.target(*member, member.qualifier == "promote")).collect();
                 self.groups[then.group].section.push(key, quoted_list(&choice), origin);
             }
         }
     }
 
     fn order(&mut self, first: Member<'c>, then: Member<'c>, mut key: &'static str, origin: &Origin) {
-        let starts = |it: Member<'_>| ["", "start", "promote"].contains(&it.qualifier);
-        let is_of_primary = |it: Member<'_>| {
-            ["promote", "demote"].contains(&it.qualifier) && self.groups[it.group].has_primaries
+        let starts = |member: Member<'_>| ["", "start", "promote"].contains(&member.qualifier);
+        let is_of_primary = |member: Member<'_>| {
+            ["promote", "demote"].contains(&member.qualifier) && self.groups[member.group].has_primaries
         };
         let (first, then) = match (starts(first), starts(then)) {
             (true, true) => (first, then),
@@ -278,20 +281,20 @@ impl<'c> Translation<'c> {
         if first.group == then.group {
             return self
                 .report
-                .differs(origin, "both are in one group, whose order is that of `depends_on`; check it");
+                .differs(origin, "both resources are in one group, where `depends_on` sets the order; check it");
         }
         if is_of_primary(then) {
             key = "prefer_after";
             self.report
                 .differs(origin, "a promotion cannot wait for another group; only the starts are ordered");
         }
-        let [earlier, later] = [first, then].map(|it| &self.groups[it.group]);
+        let [earlier, later] = [first, then].map(|member| &self.groups[member.group]);
         if earlier.clones.is_some()
             && later.clones.is_some()
             && earlier.is_interleaved != later.is_interleaved
         {
             self.report
-                .differs(origin, "`interleave` of the earlier clone counts here, not that of the later one");
+                .differs(origin, "`interleave` of the earlier clone applies, not that of the later clone");
         }
         let target = self.target(first, is_of_primary(first) && key == "start_after");
         if key == "start_after" {

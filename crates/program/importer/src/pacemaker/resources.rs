@@ -9,7 +9,7 @@ use crate::words::valid_name;
 use crate::xml::Element;
 use std::collections::BTreeMap;
 
-/// Meta attributes that are translated, or that change nothing here.
+/// Meta attributes that are either translated or have no effect in Steadfast.
 const KNOWN_META: &str = "resource-stickiness priority target-role is-managed maintenance migration-threshold \
     failure-timeout multiple-active critical clone-max clone-min promoted-max promoted-node-max promotable interleave \
     ordered container notify description comment";
@@ -17,7 +17,7 @@ const KNOWN_META: &str = "resource-stickiness priority target-role is-managed ma
 impl<'c> Translation<'c> {
     pub(super) fn report_meta(&mut self, meta: &Pairs<'c>) {
         for (name, pair) in
-            meta.0.iter().filter(|(name, _)| !KNOWN_META.split_whitespace().any(|it| it == *name))
+            meta.0.iter().filter(|(name, _)| !KNOWN_META.split_whitespace().any(|known| known == *name))
         {
             let origin = pair.origin();
             match (name.as_str(), meta.flag(name)) {
@@ -26,24 +26,24 @@ impl<'c> Translation<'c> {
                 ("globally-unique" | "clone-node-max", _) => {
                     self.report.differs(
                         &origin,
-                        "copies are all alike, and a node runs one; write a group for each if they differ",
+                        "instances are identical, and a node runs one at most; use separate groups if they differ",
                     );
                 }
                 ("allow-migrate", _) => {
-                    self.report.differs(&origin, "there is no live migration: a move stops and starts it");
+                    self.report.differs(&origin, "live migration is not supported; a move is a stop and a start");
                 }
                 ("collocated", _) => {
-                    self.report.differs(&origin, "the resources of a group always share their node");
+                    self.report.differs(&origin, "the resources of a group always run on the same node");
                 }
                 ("remote-node", _) => self
                     .report
-                    .no_equivalent(&origin, "there are no guest nodes; make the guest a full member"),
-                _ => self.report.no_equivalent(&origin, "there is no such setting of a resource"),
+                    .no_equivalent(&origin, "guest nodes are not supported; make the guest a full member"),
+                _ => self.report.no_equivalent(&origin, "Steadfast has no equivalent resource setting"),
             }
         }
     }
 
-    /// The primitives below an element, each with the meta attributes that it inherits. `ids` gets all ids on the way.
+    /// Collects the primitives below an element with their inherited meta attributes. Appends all visited IDs to `ids`.
     fn collect(
         &mut self,
         element: &'c Element,
@@ -64,7 +64,7 @@ impl<'c> Translation<'c> {
                     .children
                     .iter()
                     .filter(is_part)
-                    .flat_map(|it| self.collect(it, &meta, ids))
+                    .flat_map(|child| self.collect(child, &meta, ids))
                     .collect();
                 all.iter_mut().for_each(|primitive| primitive.sources.push(element));
                 all
@@ -73,12 +73,12 @@ impl<'c> Translation<'c> {
             "bundle" => {
                 self.report.no_equivalent(
                     &origin,
-                    "there are no bundles; put an ocf:heartbeat:podman and its address into a group",
+                    "Pacemaker bundles are not supported; use a group with ocf:heartbeat:podman and its address",
                 );
                 Vec::new()
             }
             other => {
-                self.report.no_equivalent(&origin, format!("<{other}> is no known kind of resource"));
+                self.report.no_equivalent(&origin, format!("unknown resource kind <{other}>"));
                 Vec::new()
             }
         };
@@ -89,7 +89,7 @@ impl<'c> Translation<'c> {
         } else if element.children.iter().any(|child| self.fences.contains(child.text("id"))) {
             self.fences.insert(id.to_owned());
         }
-        self.primitives.insert(id.to_owned(), primitives.iter().map(|it| it.id.to_owned()).collect());
+        self.primitives.insert(id.to_owned(), primitives.iter().map(|primitive| primitive.id.to_owned()).collect());
         primitives
     }
 
@@ -99,14 +99,14 @@ impl<'c> Translation<'c> {
         let Some(first) = primitives.first() else { return };
         let (origin, name) = (top.origin(), valid_name(top.text("id")));
         if name != top.text("id") {
-            self.report.differs(&origin, format!("it is called {name}"));
+            self.report.differs(&origin, format!("renamed to {name}"));
         }
         let thresholds =
-            primitives.iter().filter_map(|it| it.meta.score("migration-threshold")).filter(|it| *it > 0);
+            primitives.iter().filter_map(|p| p.meta.score("migration-threshold")).filter(|count| *count > 0);
         let mut group = Group {
             section: Section::named("[[group]]", &name, &origin),
             name,
-            members: primitives.iter().map(|it| it.id.to_owned()).collect(),
+            members: primitives.iter().map(|primitive| primitive.id.to_owned()).collect(),
             clones: None,
             copies_max: None,
             has_primaries: false,
@@ -115,7 +115,7 @@ impl<'c> Translation<'c> {
             scores: BTreeMap::new(),
             near: BTreeMap::new(),
             rules: Vec::new(),
-            priority: primitives.iter().filter_map(|it| it.meta.score("priority")).max().unwrap_or(0),
+            priority: primitives.iter().filter_map(|member| member.meta.score("priority")).max().unwrap_or(0),
             follows: Vec::new(),
             yields_to: Vec::new(),
             is_forbidden: false,
@@ -141,10 +141,10 @@ impl<'c> Translation<'c> {
         if ["primitive", "group"].contains(&top.name.as_str()) {
             return;
         }
-        if primitives.iter().all(|it| it.kind == "ocf:heartbeat:IPaddr2") {
+        if primitives.iter().all(|primitive| primitive.kind == "ocf:heartbeat:IPaddr2") {
             return self.report.differs(
                 &top.origin(),
-                "an address cannot be cloned: one node at a time has it, and all its traffic",
+                "a virtual IP cannot be cloned; one node at a time has the address and receives all its traffic",
             );
         }
         let meta = self.cib.pairs([top], "meta_attributes", self.report).inheriting(&self.resource_defaults);
@@ -153,11 +153,11 @@ impl<'c> Translation<'c> {
 
     fn add_policies(&mut self, group: &mut Group, primitives: &[Primitive<'c>], meta: &Pairs<'c>) {
         let origin = group.section.origin();
-        let usual =
+        let default =
             self.properties.score("default-resource-stickiness").unwrap_or(group.clones.is_some().into());
         let stickiness = primitives
             .iter()
-            .map(|it| it.meta.score("resource-stickiness").unwrap_or(usual))
+            .map(|primitive| primitive.meta.score("resource-stickiness").unwrap_or(default))
             .fold(0, add_scores);
         if stickiness < INFINITY {
             group.section.set_text("failback", "immediate");
@@ -171,34 +171,34 @@ impl<'c> Translation<'c> {
             Some("stop_start") => group.section.set_text("found_twice", "stop_all"),
             Some(_) => self
                 .report
-                .differs(&origin, "if it is found twice, one copy runs afterwards; see `found_twice`"),
+                .differs(&origin, "if the group is found on two nodes, one keeps running it; see `found_twice`"),
             None => {}
         }
-        for (key, amount) in primitives.iter().flat_map(|it| self.utilization(&it.sources)) {
+        for (key, amount) in primitives.iter().flat_map(|primitive| self.utilization(&primitive.sources)) {
             *group.uses.entry(key).or_default() += amount;
         }
         group.uses.iter().for_each(|(key, amount)| group.section.insert("uses", key, amount, &origin));
         if group.has_primaries && meta.get("target-role").is_some_and(is_unpromoted) {
-            group.forbid(true, "its target-role was Unpromoted");
+            group.forbid(true, "target-role was Unpromoted");
         }
     }
 
     fn add_members(&mut self, group: &mut Group, primitives: &[Primitive<'c>]) {
-        let is_stopped = |it: &Primitive<'_>| {
-            it.meta.get("target-role").is_some_and(|role| role.eq_ignore_ascii_case("stopped"))
+        let is_stopped = |primitive: &Primitive<'_>| {
+            primitive.meta.get("target-role").is_some_and(|role| role.eq_ignore_ascii_case("stopped"))
         };
         let stops_all = self.properties.flag("stop-all-resources") == Some(true)
             || group.copies_max.take_if(|max| *max == 0).is_some();
         let first_stopped = if stops_all { Some(0) } else { primitives.iter().position(is_stopped) };
         if first_stopped == Some(0) {
-            group.forbid(false, "it was stopped; remove this rule to start it");
+            group.forbid(false, "the group was stopped; remove this rule to start it");
             self.report.differs(
                 &group.section.origin(),
-                "it was stopped, so a rule in the file keeps it from every node",
+                "the group was stopped, so a generated rule bans it from every node",
             );
         }
-        let is_unmanaged = |it: &Primitive<'_>| {
-            it.meta.flag("is-managed") == Some(false) || it.meta.flag("maintenance") == Some(true)
+        let is_unmanaged = |primitive: &Primitive<'_>| {
+            primitive.meta.flag("is-managed") == Some(false) || primitive.meta.flag("maintenance") == Some(true)
         };
         let are_all_unmanaged = primitives.iter().all(is_unmanaged);
         if are_all_unmanaged {
@@ -206,9 +206,9 @@ impl<'c> Translation<'c> {
         }
         for (index, primitive) in primitives.iter().enumerate() {
             let mut section = self.resource_section(primitive);
-            // On a clone, `ordered` is about the copies.
+            // On a clone, `ordered` applies to the instances.
             let is_ordered = group.clones.is_some() || primitive.meta.flag("ordered") != Some(false);
-            let before = primitives[..index].last().filter(|_| is_ordered).map(|it| valid_name(it.id));
+            let before = primitives[..index].last().filter(|_| is_ordered).map(|previous| valid_name(previous.id));
             if primitives.len() > 1 {
                 section.set("depends_on", quoted_list(before.as_slice()));
             }
@@ -223,7 +223,7 @@ impl<'c> Translation<'c> {
                 group.stopped_members.push(primitive.id.to_owned());
                 self.report.differs(
                     &section.origin(),
-                    "it was stopped while its group ran, so it is a comment in the file",
+                    "the resource was stopped while its group ran, so it is commented out in the new file",
                 );
             }
             group.section.children.push(section);

@@ -1,4 +1,4 @@
-//! Rules as alternatives of conditions: a `[[group.rule]]` has only "and", so each alternative becomes a rule of its own.
+//! Expands rules into alternatives. A `[[group.rule]]` supports only "and", so each alternative becomes its own rule.
 
 use super::{Node, Translation};
 use crate::draft::{quoted, quoted_list};
@@ -7,19 +7,19 @@ use crate::xml::Element;
 use model::desired::Condition;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The attribute that stands for `#uname` in the new file.
+/// The node attribute that replaces `#uname` in the new file.
 pub(super) const UNAME: &str = "uname";
 
 /// A group has at most 100 rules.
 const ALTERNATIVES_MAX: usize = 100;
 
-/// Parts of one rule, counted along its references, which may form a circle.
+/// The maximum number of parts in one rule, counted through references, which may be cyclic.
 const PARTS_MAX: usize = 200;
 
-/// Conditions that hold together.
+/// A conjunction of conditions.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Alternative {
-    /// The attribute, and the condition as the declarative file writes it.
+    /// Each attribute with its condition, in the syntax of the cluster configuration.
     pub(super) node: Vec<(String, String)>,
     /// `hours`, `days`, `from` or `until`, with a TOML value.
     pub(super) time: Vec<(&'static str, String)>,
@@ -30,13 +30,13 @@ impl Alternative {
         Self { node: vec![(attribute.to_owned(), condition.to_owned())], time: Vec::new() }
     }
 
-    /// Whether it asks only for the identity of a node, which never changes.
+    /// Whether the alternative tests only the identity of a node, which never changes.
     pub(super) fn is_static(&self) -> bool {
         self.time.is_empty()
             && self.node.iter().all(|(attribute, _)| ["#uname", "#id", "#kind"].contains(&attribute.as_str()))
     }
 
-    /// Whether its conditions on these attributes hold. As in Pacemaker, case does not matter.
+    /// Whether these attributes satisfy the node conditions. As in Pacemaker, the comparison is case-insensitive.
     pub(super) fn holds_for(&self, attributes: &BTreeMap<String, String>) -> bool {
         self.node.iter().all(|(attribute, condition)| {
             let value = attributes.get(attribute).map(|value| value.to_lowercase());
@@ -48,7 +48,7 @@ impl Alternative {
     }
 }
 
-/// The alternatives of a rule. `remarks` gets the ways in which they are not exact.
+/// Expands a rule into its alternatives. Appends a remark to `remarks` wherever the translation is not exact.
 pub(super) fn alternatives<'c>(
     translation: &Translation<'c>,
     rule: &'c Element,
@@ -63,7 +63,7 @@ fn expand<'c>(
     budget: &mut std::ops::Range<usize>,
     remarks: &mut Vec<&'static str>,
 ) -> Result<Vec<Alternative>, String> {
-    const TOO_LARGE: &str = "its rule is too large, or refers to itself; write it anew";
+    const TOO_LARGE: &str = "the rule is too large or refers to itself; rewrite it manually";
     budget.next().ok_or(TOO_LARGE)?;
     let part = translation.cib.resolve(part)?;
     match part.name.as_str() {
@@ -72,7 +72,7 @@ fn expand<'c>(
             return Ok(vec![Alternative { node: Vec::new(), time: date_expression(part, remarks)? }]);
         }
         "rule" => {}
-        other => return Err(format!("a rule cannot have a <{other}>")),
+        other => return Err(format!("<{other}> is not supported in a rule")),
     }
     let is_or = part.get("boolean-op").or(part.get("boolean_op")) == Some("or");
     let mut all = if is_or { Vec::new() } else { vec![Alternative::default()] };
@@ -102,7 +102,7 @@ fn expression(
     let (attribute, value) = (part.text("attribute"), part.text("value"));
     if !["", "literal"].contains(&part.text("value-source")) || is_secret(attribute, value) {
         return Err(format!(
-            "it compares `{attribute}` with a parameter or a password; write the rule by hand"
+            "the rule compares `{attribute}` with a parameter or a password; write the rule manually"
         ));
     }
     let condition = match part.text("operation") {
@@ -114,22 +114,22 @@ fn expression(
             if value.parse::<i64>().is_err() || ["string", "version"].contains(&part.text("type")) =>
         {
             remarks.push(
-                "only whole numbers are compared by size, so it lists the values that pass on today's nodes",
+                "only integers can be compared by order, so the rule lists the current node values that match",
             );
             let values: BTreeSet<_> =
                 nodes.iter().filter_map(|node| node.attributes.get(attribute)).collect();
             if values.is_empty() {
-                return Err(format!("`{attribute}` can be compared by size only with a whole number"));
+                return Err(format!("`{attribute}` can be compared by order only with an integer"));
             }
             let passing =
-                values.into_iter().filter(|it| passes_comparison(part, it) && !is_secret(attribute, it));
-            return Ok(passing.map(|it| Alternative::of_attribute(attribute, it)).collect());
+                values.into_iter().filter(|value| passes_comparison(part, value) && !is_secret(attribute, value));
+            return Ok(passing.map(|value| Alternative::of_attribute(attribute, value)).collect());
         }
         "lt" => format!("< {value}"),
         "lte" => format!("<= {value}"),
         "gt" => format!("> {value}"),
         "gte" => format!(">= {value}"),
-        other => return Err(format!("`{other}` is no known comparison")),
+        other => return Err(format!("unknown comparison operator `{other}`")),
     };
     Ok(vec![Alternative::of_attribute(attribute, &condition)])
 }
@@ -168,7 +168,7 @@ fn date_expression(
     }
     let ends: &[_] = match part.text("operation") {
         _ if part.all("duration").next().is_some() => {
-            return Err("a rule has no duration; write its last day as `until`".to_owned());
+            return Err("durations are not supported in rules; write the last day as `until`".to_owned());
         }
         "gt" => &[("start", "from")],
         "lt" => &[("end", "until")],
@@ -177,11 +177,11 @@ fn date_expression(
     let mut time = Vec::new();
     for (text, key) in ends.iter().filter_map(|(old, key)| Some((part.get(old)?, *key))) {
         if text.len() > 10 || key == "until" {
-            remarks.push("dates count in whole days, the last one included");
+            remarks.push("dates are truncated to whole days, and the last day is included");
         }
         time.push((key, quoted(text.get(..10).unwrap_or(text))));
     }
-    if time.is_empty() { Err("its date has neither a start nor an end".to_owned()) } else { Ok(time) }
+    if time.is_empty() { Err("the date range has no start and no end".to_owned()) } else { Ok(time) }
 }
 
 fn date_spec(name: &str, value: &str) -> Result<(&'static str, String), String> {
@@ -194,6 +194,6 @@ fn date_spec(name: &str, value: &str) -> Result<(&'static str, String), String> 
         ("weekdays", Ok(first @ 1..), Ok(last @ 1..=7)) if first <= last => {
             Ok(("days", quoted_list(&DAYS[first - 1..last])))
         }
-        _ => Err(format!("a rule knows ranges of hours, weekdays and dates, and not these `{name}`")),
+        _ => Err(format!("rules support ranges of hours, weekdays and dates, but not this `{name}` value")),
     }
 }

@@ -8,7 +8,7 @@ use planner::{Standing, State};
 use std::collections::BTreeMap;
 
 impl<'c> Translation<'c> {
-    /// None if there is no status.
+    /// Reads the state of the old cluster; `None` if the CIB has no status.
     pub(super) fn old_state(&self, root: &'c Element) -> Option<OldState> {
         root.below("status").next()?;
         let has_quorum = parse_flag(root.text("have-quorum")) == Some(true);
@@ -16,13 +16,13 @@ impl<'c> Translation<'c> {
         let unix_ms =
             root.text("execution-date").parse::<u32>().ok().map(|seconds| u64::from(seconds) * 1000);
         let node = |node: &Node| {
-            let is_its = |it: &&Element| {
-                it.get("id") == node.attributes.get("#id").map(String::as_str)
-                    || it.text("uname") == node.old_name
+            let matches_node = |entry: &&Element| {
+                entry.get("id") == node.attributes.get("#id").map(String::as_str)
+                    || entry.text("uname") == node.old_name
             };
-            let mut old = old_node(node, root.below("status").find(is_its).unwrap_or(&Element::default()));
+            let mut old = old_node(node, root.below("status").find(matches_node).unwrap_or(&Element::default()));
             self.forget_expired_failures(&mut old, unix_ms);
-            // With `ignore`, the advice of the report is taken as followed: there is a third vote.
+            // With `ignore`, assume that the advice in the report was followed and a tiebreaker exists.
             if !has_quorum && without_quorum != "ignore" && old.standing != Standing::Down {
                 old.standing = Standing::Isolated;
             }
@@ -30,10 +30,10 @@ impl<'c> Translation<'c> {
         };
         let mut nodes: Vec<OldNode> = self.nodes.iter().map(node).collect();
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        let groups = self.groups.iter().map(|it| OldGroup {
-            name: it.name.clone(),
-            members: it.members.clone(),
-            failures_max: it.failures_max,
+        let groups = self.groups.iter().map(|group| OldGroup {
+            name: group.name.clone(),
+            members: group.members.clone(),
+            failures_max: group.failures_max,
         });
         Some(OldState {
             nodes,
@@ -44,7 +44,7 @@ impl<'c> Translation<'c> {
         })
     }
 
-    /// A CIB that gives no time for itself is taken as old.
+    /// Clears failures older than their `failure-timeout`. Without an execution date, every timeout has expired.
     fn forget_expired_failures(&self, node: &mut OldNode, now_ms: Option<u64>) {
         let mut last_failures_ms: BTreeMap<&str, u64> = BTreeMap::new();
         for (name, seconds) in &node.attributes {
@@ -67,12 +67,12 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
     let transient = state.below("transient_attributes").flat_map(|set| &set.children);
     let mut attributes = node.attributes.clone();
     attributes.extend(transient.map(|pair| (pair.text("name").to_owned(), pair.text("value").to_owned())));
-    // Newer versions write the time since which it is so.
+    // Newer Pacemaker versions write a timestamp instead of a boolean.
     let is_set =
         |text: &str| text == "online" || parse_flag(text).unwrap_or_else(|| text.parse::<u64>().is_ok());
     let has = |name: &str| attributes.get(name).is_some_and(|value| is_set(value));
     let standing = match () {
-        // Its resources go on even if Pacemaker has stopped there.
+        // Resources keep running on a node in maintenance mode, even if Pacemaker has stopped there.
         () if has("maintenance") => Standing::Paused,
         () if !is_set(state.text("in_ccm"))
             || !is_set(state.text("crmd"))
@@ -102,11 +102,11 @@ fn old_node(node: &Node, state: &Element) -> OldNode {
     old
 }
 
-/// Follows the recorded operations of a resource on a node to its present state.
+/// Replays the recorded operations of a resource on a node to determine its current state.
 fn replay_history(node: &mut OldNode, resource: &Element) {
     let id = resource.text("id").split(':').next().unwrap_or_default().to_owned();
     let mut operations: Vec<&Element> = resource.children.iter().collect();
-    // A pending one has the number -1.
+    // A pending operation has the call ID -1, and is sorted last.
     operations.sort_by_key(|operation| operation.text("call-id").parse::<u64>().unwrap_or(u64::MAX));
     let (mut state, mut is_primary) = (State::Offline, false);
     for operation in operations {
@@ -125,7 +125,7 @@ fn replay_history(node: &mut OldNode, resource: &Element) {
             ("stop" | "migrate_to", "0") => (State::Offline, false),
             ("monitor", "7" | "5" | "2") if is_probe || expects_stopped => (State::Offline, false),
             ("promote", "0") | (_, "8" | "191") => (State::Online, true),
-            // A failure stands until the resource was recovered.
+            // A failure persists until the resource has been recovered.
             ("monitor", "0") if state == State::Failed && !is_probe => continue,
             ("monitor", "0" | "190") => (State::Online, is_primary),
             (_, "0") => (State::Online, false),
