@@ -1,4 +1,4 @@
-//! Changes that a monitor notices: passed on to all who listen, and raised as events where a person should know.
+//! Broadcasts the changes that a monitor reports, and raises events for those that an administrator should see.
 
 use super::slot::Slot;
 use super::{Change, failures};
@@ -10,12 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// After a change was heard, the next are heard so much later, of each resource the latest. It is far less
-/// than anybody notices, and a resource that flaps costs whoever decides no more than a hundred looks a
-/// second.
+/// The pause after each batch of changes; meanwhile only the latest change of each resource is kept. The delay is
+/// negligible, and it limits a flapping resource to 100 wake-ups of the subscribers per second.
 const PACE: Duration = Duration::from_millis(10);
 
-/// A failure that was noticed.
+/// A resource failure, and how it was detected.
 #[derive(Debug, Clone)]
 pub(super) struct Noticed {
     outcome: resource_api::Outcome,
@@ -23,8 +22,8 @@ pub(super) struct Noticed {
 }
 
 impl Slot {
-    /// Passes on the changes of a monitor until its end.
-    pub(super) async fn listen(self: Arc<Self>, mut heard: Hearing) {
+    /// Forwards the changes that a monitor reports, until the monitor exits.
+    pub(super) async fn listen(self: Arc<Self>, mut receiver: Hearing) {
         loop {
             let due = self.flapping().next();
             let due = async {
@@ -34,11 +33,11 @@ impl Slot {
                 }
             };
             tokio::select! {
-                all = heard.next() => {
-                    if all.is_empty() {
+                batch = receiver.next() => {
+                    if batch.is_empty() {
                         break;
                     }
-                    all.into_iter().for_each(|one| self.pass_on(one.into()));
+                    batch.into_iter().for_each(|event| self.pass_on(event.into()));
                     sleep(PACE).await;
                 }
                 () = due => {}
@@ -46,17 +45,18 @@ impl Slot {
             let due = self.flapping().due(Instant::now());
             due.into_iter().for_each(|(id, failure, left_out)| self.raise_failure(&id, &failure, left_out));
         }
-        // Its successor has failures of its own.
+        // Flush the held failures: the next monitor reports its own.
         let rest = self.flapping().rest(Instant::now());
         rest.into_iter().for_each(|(id, failure, left_out)| self.raise_failure(&id, &failure, left_out));
     }
 
-    /// Passes a change on to all who listen; a failure also becomes an event.
+    /// Broadcasts a change to all subscribers. A failure also raises an event.
     pub(super) fn pass_on(&self, change: Change) {
         if let Change::Noted(note) = &change
             && note.node().is_some()
         {
-            // What is about the whole cluster holds once the database has it. Notes beyond the limit are passed on, and not kept for a successor.
+            // Only notes about a node are stored here; a cluster-wide note takes effect once it is in the cluster
+            // database. Notes beyond the limit are broadcast, but not stored for the next monitor.
             let _ = self.shared().note(note);
         }
         if let Change::DuplicateAddress(found) = &change {
@@ -71,7 +71,7 @@ impl Slot {
                 self.raise_failure(id, &failure, left_out);
             }
         }
-        // Nobody has to listen.
+        // Having no subscribers is not an error.
         let _ = self.shared().news.send(change);
     }
 

@@ -1,32 +1,32 @@
-//! Resources that fail, as events: with what was being done, why it failed, and what was printed.
+//! Builds the events for resource failures, with the operation, the cause and the captured output.
 
 use events::Draft;
 use model::TypeName;
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::{Failure, Outcome, ResourceId, Verb, Verdict};
 
-/// How it came to light that a resource is not as it was, and how many changes before that were not told.
+/// Describes how a state change was detected, and how many earlier changes were suppressed.
 pub(super) fn notice_occasion(by: NoticedBy, left_out: u64) -> String {
     let how = match by {
-        NoticedBy::Event => "noticed at once",
-        NoticedBy::LooksAlive => "noticed by a cheap look",
-        NoticedBy::IsAlive => "noticed by a thorough look",
+        NoticedBy::Event => "detected immediately",
+        NoticedBy::LooksAlive => "detected by the looks-alive check",
+        NoticedBy::IsAlive => "detected by the is-alive check",
     };
     match left_out {
         0 => how.to_owned(),
-        1 => format!("{how}; it flaps: 1 change before this was left out"),
-        more => format!("{how}; it flaps: {more} changes before this were left out"),
+        1 => format!("{how}; flapping, 1 earlier state change suppressed"),
+        more => format!("{how}; flapping, {more} earlier state changes suppressed"),
     }
 }
 
-/// What a call was for, if its failure is the resource's. Whoever merely looks is told the answer, and
-/// knows what to make of it.
+/// The name of the operation, if a failure of this verb counts as a failure of the resource. `None` for queries,
+/// whose outcome the caller interprets.
 pub(super) fn call_occasion(verb: Verb) -> Option<&'static str> {
-    let looks = [Verb::Probe, Verb::LooksAlive, Verb::IsAlive, Verb::Validate, Verb::Control];
-    (!looks.contains(&verb)).then(|| verb.as_str())
+    let queries = [Verb::Probe, Verb::LooksAlive, Verb::IsAlive, Verb::Validate, Verb::Control];
+    (!queries.contains(&verb)).then(|| verb.as_str())
 }
 
-/// The event for an outcome, if that is a failure.
+/// The event for an outcome, or `None` if the outcome is not a failure of the resource.
 pub(super) fn failure_event(
     id: &ResourceId,
     kind: &TypeName,
@@ -38,7 +38,7 @@ pub(super) fn failure_event(
     let problem = outcome.to_string();
     Some(match outcome.verdict {
         Verdict::Done | Verdict::Running { .. } => return None,
-        // The first is told as what it is; of the others nothing has failed.
+        // `NotLoadable` has its own event. The other two do not mean that anything failed.
         Verdict::Failed { failure: Failure::NotLoadable | Failure::Cancelled | Failure::Unimplemented } => {
             return None;
         }
@@ -55,7 +55,7 @@ pub(super) fn failure_event(
     })
 }
 
-/// The event for an address that another host has too.
+/// The event for an IP address that another host also uses.
 pub(super) fn duplicate_address(found: &DuplicateAddress) -> Draft {
     let DuplicateAddress { id, address, interface, host } = found;
     events::DuplicateAddress {

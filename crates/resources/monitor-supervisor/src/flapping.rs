@@ -1,34 +1,33 @@
 //! Limits the events that a flapping resource can cause.
 //!
-//! A failure is an event: somebody wants to read why. The four-hundredth of an hour tells nobody anything
-//! that the third did not, and the event log has an end. So the first few of a resource are told at once,
-//! and from then on one a minute: the latest, with how many were left out before it. After a minute in
-//! which nothing had to be left out, the resource is as good as any other again.
+//! Each failure raises an event with its cause, but hundreds of repetitions add no information, and the event log
+//! is bounded. So the first few failures of a resource are raised immediately. After that, one per minute is
+//! raised: the latest, with the number of failures suppressed before it. The limit resets after a minute in which
+//! nothing was suppressed.
 //!
-//! Only events are spared. Whoever decides hears of every change, through [`Change`](super::Change).
+//! Only events are rate-limited. The executor receives every change as a [`Change`](super::Change).
 
 use resource_api::ResourceId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A resource that fails, is started again and fails again is told of each time, as far as a person can
-/// follow.
+/// The number of failures raised immediately: enough to follow a few cycles of failure and restart.
 const AT_ONCE: u32 = 5;
 
-/// One a minute: a log of 20,000 events is full of one resource after two weeks, not within a minute.
+/// At one event per minute, a single resource takes two weeks to fill a log of 20,000 events.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// The failures of each resource, as `T`.
+/// Rate-limits the failures of each resource. `T` is the payload of a failure.
 #[derive(Debug)]
 pub(super) struct Flapping<T>(BTreeMap<ResourceId, Raised<T>>);
 
 #[derive(Debug)]
 struct Raised<T> {
-    /// Since when is counted.
+    /// The start of the current interval.
     since: Instant,
     count: u32,
-    /// The latest that was not raised.
+    /// The latest failure that has not been raised.
     held: Option<T>,
     left_out: u64,
 }
@@ -40,8 +39,8 @@ impl<T> Default for Flapping<T> {
 }
 
 impl<T> Flapping<T> {
-    /// A failure, before which so many were left out already. Returned is what is to be told now, with how
-    /// many were left out before it; otherwise it is held until it is [due](Self::due).
+    /// Records a failure that follows `left_out` already suppressed ones. Returns the failure and the suppressed count
+    /// if it should be raised now; otherwise holds it for [`Self::take_due`].
     pub(super) fn offer(
         &mut self,
         id: &ResourceId,
@@ -63,17 +62,17 @@ impl<T> Flapping<T> {
         None
     }
 
-    /// When the next is due.
+    /// The time at which the next held failure is due.
     pub(super) fn next(&self) -> Option<Instant> {
         self.0.values().filter(|raised| raised.held.is_some()).map(|raised| raised.since + EVERY).min()
     }
 
-    /// The failures that were held long enough, each with how many were left out before it.
+    /// Takes the failures that have been held long enough, each with the number suppressed before it.
     pub(super) fn due(&mut self, now: Instant) -> Vec<(ResourceId, T, u64)> {
         self.take(|raised| now.duration_since(raised.since) >= EVERY, now)
     }
 
-    /// All that is held, because nobody will ask any more.
+    /// Takes all held failures, whether or not they are due. Used when the monitor has exited.
     pub(super) fn rest(&mut self, now: Instant) -> Vec<(ResourceId, T, u64)> {
         self.take(|_| true, now)
     }
@@ -87,7 +86,7 @@ impl<T> Flapping<T> {
         due.collect()
     }
 
-    /// A resource is not looked after any more.
+    /// Drops the state of a resource that was closed.
     pub(super) fn forget(&mut self, id: &ResourceId) {
         self.0.remove(id);
     }
@@ -104,22 +103,22 @@ mod tests {
     #[test]
     fn a_flood_is_told_a_few_times_and_then_once_a_minute_with_the_latest_and_the_count() {
         let (mut flapping, began) = (Flapping::default(), Instant::now());
-        let mut told = 0;
+        let mut raised = 0;
         // Ten failures a second, for an hour.
         for number in 0..36_000_u64 {
             let now = began + Duration::from_millis(number * 100);
             for (_, failure, left_out) in flapping.due(now) {
-                told += 1;
+                raised += 1;
                 assert_eq!(failure, number - 1, "the latest");
-                // The first few of the first minute were told.
-                assert_eq!(left_out, if told == 1 { 600 - 5 - 1 } else { 600 - 1 });
+                // The first five failures of the first minute were raised immediately.
+                assert_eq!(left_out, if raised == 1 { 600 - 5 - 1 } else { 600 - 1 });
             }
             assert_eq!(flapping.offer(&id("a"), number, 0, now).is_some(), number < 5, "{number}");
         }
-        assert_eq!(told, 59);
-        assert_eq!(flapping.offer(&id("b"), 7, 3, began), Some((7, 3)), "another is not spared for it");
+        assert_eq!(raised, 59);
+        assert_eq!(flapping.offer(&id("b"), 7, 3, began), Some((7, 3)), "limits are per resource");
         let next = flapping.next().unwrap();
-        assert_eq!(flapping.due(next), [(id("a"), 35_999, 599)], "the last is told, also when it is over");
+        assert_eq!(flapping.due(next), [(id("a"), 35_999, 599)], "the last failure is still raised");
         assert_eq!(flapping.next(), None);
     }
 

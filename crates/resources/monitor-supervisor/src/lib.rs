@@ -1,28 +1,26 @@
 //! The supervisor of this node's resource monitors.
 //!
-//! A monitor runs what the daemon must never run itself: agents, and other people's code. Each is a
-//! process, and this module sees to it that it is there, and that it can be lost:
+//! A monitor is a separate process that runs what the daemon must never run itself: agents and third-party code.
+//! This crate keeps the monitors running and recovers from their loss:
 //!
-//! * [`Monitors`] is the handle: it knows which monitor looks after which resource, and everything that
-//!   a monitor has to be told again after its end.
-//! * `slot` keeps one monitor running. After an end, which is event 1146, it is started again, at once
-//!   the first time and later and later if it goes on ending; all its resources are opened again,
-//!   probed, and watched as before.
-//! * `library` looks at the files of a plug-in's library, and `trouble` says what is wrong with them.
-//!   While something is, its types are lost on this node and everything else goes on.
-//! * `changes` passes on what a monitor notices, and `failures` makes events of resources that fail;
-//!   `flapping` sees to it that one that fails endlessly does not fill the log.
-//! * `runtime_dirs` has the folder and the cgroups in which monitors run.
+//! * [`Monitors`] is the handle. It maps each resource to its monitor, and holds the state that must be resent
+//!   after a monitor restarts.
+//! * `slot` keeps one monitor running. After an exit (event 1146) it restarts the monitor, immediately the first time
+//!   and then with exponential backoff. All its resources are reopened, probed, and watched as before.
+//! * `library` checks the files of a plug-in library, and `unavailable` describes their problems. While there is
+//!   a problem, the plug-in's types are unavailable on this node; nothing else is affected.
+//! * `changes` forwards the changes that a monitor reports, `failures` builds the events for failed resources, and
+//!   `flapping` rate-limits those events so that one resource cannot fill the log.
+//! * `runtime_dirs` manages the directory and the cgroups in which monitors run.
 //!
-//! There is one monitor for the built-in types, agents and units, and one for each library of plug-ins
-//! that the desired state [registers](Monitors::register). A type that is registered to a library is
-//! served by it alone, whether it can be loaded or not.
+//! There is one monitor for the built-in types, agents and units, and one for each plug-in library that the
+//! desired state [registers](Monitors::register). A type that is registered to a library is served only by that
+//! library, even if the library cannot be loaded.
 //!
-//! Whoever asks for something during an outage waits for the successor, as long as the call's own
-//! deadline lets it. What changes, unasked or found at an adoption, is told to all who
-//! [listen](Monitors::news).
+//! A call made while a monitor restarts waits for the new process, up to the call's deadline. State changes, and the
+//! results of the probes after a restart, are broadcast to all [subscribers](Monitors::subscribe).
 //!
-//! Deliberately absent: what should run. That is the executor's, which is the user of all this.
+//! This crate does not decide what should run. Its caller, the executor, does.
 
 mod changes;
 mod failures;
@@ -50,41 +48,41 @@ use std::time::Duration;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout};
 
-/// How long a monitor may take to list its types: it reads some folders.
+/// The timeout for listing a monitor's types, which reads a few directories.
 const LIST_MAX: Duration = Duration::from_secs(10);
 
-/// How long it may take to describe one: an agent is run for it.
+/// The timeout for describing a type, which may run an agent.
 const DESCRIBE_MAX: Duration = Duration::from_secs(15);
 
-/// How long monitors are waited for when the daemon stops. They have nothing to finish.
+/// How long to wait for monitors to exit when the daemon shuts down. They have no work to finish.
 const QUIT_MAX: Duration = Duration::from_secs(2);
 
-/// So many changes are kept for whoever is slow to hear them. Who missed some has to look at everything
-/// anew, which is right however many there were.
+/// The number of changes buffered for a slow subscriber. A subscriber that lags must check all resources again,
+/// which is correct however many changes it missed.
 const NEWS_KEPT: usize = 4096;
 
-/// A change that a monitor noticed.
+/// A change reported by a monitor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// A watched resource is not any more as it was.
+    /// The state of a watched resource changed.
     Changed {
-        /// Which.
+        /// The resource.
         id: ResourceId,
-        /// How it is now.
+        /// The new state.
         outcome: Outcome,
-        /// Who noticed.
+        /// How the change was detected.
         noticed_by: NoticedBy,
-        /// How many changes before this one nobody has heard of, because it overtook them.
+        /// The number of earlier, undelivered changes that this one superseded.
         left_out: u64,
     },
-    /// Its monitor has just been started, for the first time or after an end, and has probed it.
+    /// A monitor that has just started or restarted has probed the resource.
     Adopted {
-        /// Which.
+        /// The resource.
         id: ResourceId,
-        /// What was found.
+        /// The result of the probe.
         outcome: Outcome,
     },
-    /// An agent noted something: how well it would do as the primary, or an attribute of a node.
+    /// An agent set a note: its promotion score, or a node attribute.
     Noted(Note),
     /// Another host uses the address of a resource.
     DuplicateAddress(DuplicateAddress),
@@ -105,7 +103,7 @@ impl From<News> for Change {
 /// Raises an event.
 type Raise = Arc<dyn Fn(events::Draft) + Send + Sync>;
 
-/// This node's resource monitors. Clones are the same.
+/// This node's resource monitors. Clones share the same state.
 #[derive(Clone)]
 pub struct Monitors(Arc<Inner>);
 
@@ -114,7 +112,7 @@ struct Inner {
     /// The program that loads plug-ins.
     host: Program,
     registered: Mutex<Registered>,
-    /// Which monitor looks after a resource.
+    /// The slot that serves each open resource.
     resources: Mutex<BTreeMap<ResourceId, Arc<Slot>>>,
     shared: Arc<Shared>,
 }
@@ -124,14 +122,14 @@ struct Shared {
     dirs: RuntimeDirs,
     raise: Raise,
     news: broadcast::Sender<Change>,
-    /// What agents noted, for the successors of the monitors that told it.
+    /// The agents' notes, kept to be resent after a monitor restarts.
     notes: Mutex<Notes>,
-    /// Counts the changes of what can be used.
+    /// Incremented whenever the availability of types changes.
     changed: watch::Sender<u64>,
 }
 
 impl Shared {
-    /// Keeps what an agent noted; whether it says something new.
+    /// Stores an agent's note. Returns whether it changed anything.
     fn note(&self, note: &Note) -> Result<bool, resource_api::notes::TooMuch> {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner).take(note.clone())
     }
@@ -144,9 +142,9 @@ impl std::fmt::Debug for Monitors {
 }
 
 impl Monitors {
-    /// Monitors that work there, with this program for the built-in types, agents and units, and that one
-    /// for plug-ins, which is told the library as its last argument. None runs before
-    /// [`Self::supervise_built_in`] and [`Self::register`].
+    /// Creates the supervisor. `built_in` is the program for the built-in types, agents and units. `host` is the
+    /// program for plug-ins, and gets the library as its last argument. No monitor runs until
+    /// [`Self::supervise_built_in`] or [`Self::register`] is called.
     #[must_use]
     pub fn new(
         dirs: RuntimeDirs,
@@ -167,27 +165,27 @@ impl Monitors {
         self.0.built_in.supervise().await;
     }
 
-    /// A folder for what concerns this boot of the machine alone.
+    /// The directory for state that is valid only during the current boot.
     #[must_use]
     pub fn run_dir(&self) -> &std::path::Path {
         self.0.shared.dirs.run_dir()
     }
 
-    /// The folder below which each resource has its cgroup, where there are any.
+    /// The parent of the per-resource cgroups, if cgroups are in use.
     #[must_use]
     pub fn resources_cgroup(&self) -> Option<std::path::PathBuf> {
         self.0.shared.dirs.resources_cgroup()
     }
 
-    /// Which monitor looks after resources of that type.
+    /// The slot that serves resources of this type.
     fn slot_of(&self, kind: &TypeName) -> Arc<Slot> {
         self.registered().slot(kind).unwrap_or_else(|| self.0.built_in.clone())
     }
 
-    /// From now on this resource may be asked for; of one that is known: with these parameters. A
-    /// successor of its monitor will be told.
+    /// Opens a resource for calls, or updates its parameters if it is already open. The resource is reopened after
+    /// a monitor restart.
     pub fn open(&self, instance: Instance) {
-        // Held first, so that no other library takes over the type between the two lines.
+        // Lock first, so that no other library takes over the type between the lookup and the insert.
         let mut resources = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner);
         let slot = self.slot_of(&instance.kind);
         if let Some(before) = resources.insert(instance.id.clone(), slot.clone())
@@ -198,7 +196,7 @@ impl Monitors {
         slot.open(instance);
     }
 
-    /// Forgets a resource. What runs goes on running.
+    /// Closes a resource without stopping it.
     pub fn close(&self, id: &ResourceId) {
         let slot = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
         if let Some(slot) = slot {
@@ -207,45 +205,45 @@ impl Monitors {
         self.0.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).forget(id);
     }
 
-    /// Looks after a resource, or stops doing so. A successor of its monitor will do the same.
+    /// Turns health checks of a resource on or off. The setting survives a monitor restart.
     pub fn watch(&self, id: &ResourceId, on: bool) {
         if let Some(slot) = self.slot(id) {
             slot.watch(id, on);
         }
     }
 
-    /// A group may run here until then, on CLOCK_BOOTTIME. When that has passed, the monitor of the built-in
-    /// types, agents and units stops what is its of it, whatever became of this process. `stops` is what goes
-    /// first. Monitors of plug-ins are not told: foreign code may hold them up for as long as it likes.
+    /// Allows a group to run here until `until` (CLOCK_BOOTTIME). After that, the built-in monitor stops its resources
+    /// of the group in the order of `stops`, even if the daemon has exited or hangs. Plug-in monitors do not get the
+    /// deadline, because third-party code can block them indefinitely.
     pub fn lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
         self.0.built_in.lease(group, until, stops);
     }
 
-    /// Groups that are leased may run until then.
+    /// Extends the deadlines of groups that have a lease.
     pub fn renew(&self, groups: Vec<GroupName>, until: Moment) {
         self.0.built_in.renew(groups, until);
     }
 
-    /// Nothing of a group runs here any more.
+    /// Removes the deadline of a group that has stopped completely on this node.
     pub fn unlease(&self, group: &GroupName) {
         self.0.built_in.unlease(group);
     }
 
-    /// Takes up what an agent on another node noted.
+    /// Stores a note set by an agent on another node, and forwards it to the built-in monitor.
     pub fn note(&self, note: &Note) {
-        // More than is sensible is not kept.
+        // Notes beyond the limit are dropped.
         if self.0.shared.note(note).is_ok_and(|is_new| is_new) {
             self.0.built_in.note(note.clone());
         }
     }
 
-    /// The notes of agents, here or elsewhere.
+    /// The notes set by agents on all nodes.
     #[must_use]
     pub fn notes(&self) -> Vec<Note> {
         self.0.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).iter().collect()
     }
 
-    /// How the cluster is, for agents that ask.
+    /// Sets the cluster status that agents can query.
     pub fn cluster(&self, cluster: Cluster) {
         self.0.built_in.cluster(cluster);
     }
@@ -254,8 +252,8 @@ impl Monitors {
         self.0.resources.lock().unwrap_or_else(PoisonError::into_inner).get(id).cloned()
     }
 
-    /// Asks for something to be done with a resource that was opened. There is an answer in any case,
-    /// soon after the deadline at the latest; dropping the future cancels the call.
+    /// Runs an operation on an open resource. Always returns an outcome, at the latest shortly after the deadline.
+    /// Dropping the future cancels the call.
     pub async fn call(
         &self,
         id: &ResourceId,
@@ -271,8 +269,8 @@ impl Monitors {
             Ok(monitor) => monitor,
             Err(why) => return Outcome::failed(Failure::NotLoadable, why),
         };
-        let left = deadline.saturating_sub(began.elapsed());
-        let outcome = monitor.call(id, verb, left, arguments).await;
+        let remaining = deadline.saturating_sub(began.elapsed());
+        let outcome = monitor.call(id, verb, remaining, arguments).await;
         if let Some((occasion, kind)) = failures::call_occasion(verb).zip(slot.kind_of(id))
             && let Some(event) = failures::failure_event(id, &kind, occasion, &outcome)
         {
@@ -281,10 +279,10 @@ impl Monitors {
         outcome
     }
 
-    /// The types that there are on this node, those of plug-ins included.
+    /// Lists the types on this node, including those of plug-ins.
     ///
     /// # Errors
-    /// The monitor of the built-in types does not run; why.
+    /// The built-in monitor is not running.
     pub async fn types(&self) -> Result<Vec<TypeStanding>, String> {
         let monitor = self.0.built_in.monitor(LIST_MAX).await?;
         let built_in = monitor.types(LIST_MAX).await.map_err(|lost| lost.to_string())?;
@@ -292,7 +290,7 @@ impl Monitors {
             built_in.into_iter().map(|standing| (standing.name, standing.problem)).collect();
         for (name, standing) in self.registered().standings() {
             let problem = match standing {
-                None => Some("it is being loaded".to_owned()),
+                None => Some("the plug-in is still being loaded".to_owned()),
                 Some(standing) => standing.err().map(|problem| problem.reason),
             };
             types.insert(name, problem);
@@ -303,17 +301,17 @@ impl Monitors {
     /// The description of a type.
     ///
     /// # Errors
-    /// Why it does not say: it is not there, it is broken, or the monitor does not run.
+    /// The type does not exist or is broken, or its monitor is not running.
     pub async fn describe(&self, kind: &TypeName) -> Result<TypeDescription, String> {
         let monitor = self.slot_of(kind).monitor(DESCRIBE_MAX).await?;
         monitor.describe(kind, DESCRIBE_MAX).await.map_err(|lost| lost.to_string())?
     }
 
-    /// The description of a type in this library, whether or not it is registered. For a library that is not, a
-    /// process is started and ended again.
+    /// Describes a type in the given library. If the library is not registered, a temporary monitor process is
+    /// started for it.
     ///
     /// # Errors
-    /// Why it does not say: the library cannot be loaded, or has no such type.
+    /// The library cannot be loaded, or has no such type.
     pub async fn describe_in(
         &self,
         kind: &TypeName,
@@ -327,26 +325,26 @@ impl Monitors {
         let described = registered::describe_once(&self.0.host, &self.0.shared.dirs, kind, library);
         timeout(DESCRIBE_MAX, described)
             .await
-            .unwrap_or_else(|_| Err(format!("it was not loaded within {} s", DESCRIBE_MAX.as_secs())))
+            .unwrap_or_else(|_| Err(format!("the plug-in did not load within {} s", DESCRIBE_MAX.as_secs())))
     }
 
-    /// The changes that are noticed from now on.
+    /// Subscribes to future resource changes.
     #[must_use]
     pub fn news(&self) -> broadcast::Receiver<Change> {
         self.0.shared.news.subscribe()
     }
 
-    /// Counts the changes of what can be used on this node, so that they can be waited for.
+    /// Subscribes to a counter that is incremented whenever the availability of types on this node changes.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.shared.changed.subscribe()
     }
 
-    /// Has monitors replaced whose process is one of those; which were. What runs goes on running.
-    pub async fn replace(&self, is_one: impl Fn(u32) -> bool) -> BTreeSet<u32> {
+    /// Restarts the monitors whose PID matches the predicate, and returns their PIDs. Resources keep running.
+    pub async fn replace(&self, is_selected: impl Fn(u32) -> bool) -> BTreeSet<u32> {
         let slots = self.registered().slots().into_iter().chain([self.0.built_in.clone()]);
         let monitors: Vec<_> =
-            slots.filter_map(|slot| slot.running()).filter(|it| is_one(it.pid())).collect();
+            slots.filter_map(|slot| slot.running()).filter(|monitor| is_selected(monitor.pid())).collect();
         futures::future::join_all(monitors.iter().map(|monitor| monitor.quit(QUIT_MAX))).await;
         monitors.iter().map(monitor_client::Monitor::pid).collect()
     }
@@ -360,7 +358,7 @@ impl Monitors {
         monitor.detach(LIST_MAX).await.map_err(|lost| lost.to_string())
     }
 
-    /// Asks all monitors to end, and waits for that. What runs goes on running.
+    /// Asks all monitors to exit and waits for them. Resources keep running.
     pub async fn stop(&self) {
         let plugins = self.registered().slots();
         let all = plugins.iter().chain([&self.0.built_in]).map(|slot| slot.stop(QUIT_MAX));

@@ -1,10 +1,9 @@
-//! The library of a native plug-in: can it be loaded on this node, and what keeps it from that?
+//! Checks whether the library of a native plug-in can be loaded on this node, and if not, why.
 //!
-//! The answer comes from reading files alone (crate `elf`); nothing of the library runs for it. It is
-//! looked at again every few seconds, because what breaks a plug-in is mostly somebody who replaces a
-//! file that it needs, while it runs or while nobody uses it. A look at files that have not changed
-//! costs some dozen `stat`s. What is broken is read again at each look, so that it does not matter where
-//! the missing file appears.
+//! The check only reads files (crate `elf`); it runs no code from the library. It repeats every few seconds, because
+//! a plug-in usually breaks when a file that it depends on is replaced, whether or not the plug-in is in use.
+//! Checking unchanged files costs a few dozen `stat` calls. A broken library is read again in full at each check,
+//! so that a missing file is found wherever it appears.
 
 use super::trouble::{Trouble, not_loadable};
 use std::collections::BTreeSet;
@@ -14,30 +13,30 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// From one look to the next. Whoever broke a file is told of it while he still knows what he did.
+/// Short enough that an administrator who breaks a file sees the event right after the change.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// What a file is recognised by: its times, its number and its size. Nothing, if it is not there.
+/// Identifies a version of a file: inode, mtime (seconds, nanoseconds), ctime and size. `None` if it is missing.
 type Mark = Option<(u64, i64, i64, i64, u64)>;
 
-/// A library and what is known of it.
+/// A plug-in library and the result of its latest check.
 pub(super) struct Library {
     path: PathBuf,
     host: PathBuf,
     looked: watch::Sender<Option<Looked>>,
 }
 
-/// The result of a look.
+/// The result of a check.
 #[derive(Clone, PartialEq)]
 pub(super) struct Looked {
-    /// Why it cannot be loaded.
+    /// The reason why the library cannot be loaded, if any.
     pub(super) trouble: Option<Trouble>,
-    /// The files that it stands on, each with its mark.
+    /// The files that the library depends on, each with its fingerprint.
     files: Vec<(PathBuf, Mark)>,
 }
 
 impl Library {
-    /// The library at this path, to be loaded by that program.
+    /// The library at `path`, to be loaded by the program `host`.
     pub(super) fn new(path: &Path, host: &Path) -> Self {
         Self { path: path.to_owned(), host: host.to_owned(), looked: watch::Sender::new(None) }
     }
@@ -46,26 +45,26 @@ impl Library {
         &self.path
     }
 
-    /// The latest result, and those from now on; none before the first look.
+    /// Subscribes to the check results. The value is `None` before the first check.
     pub(super) fn looked(&self) -> watch::Receiver<Option<Looked>> {
         self.looked.subscribe()
     }
 
-    /// Why it cannot be loaded, as far as is known.
+    /// The reason why the library cannot be loaded, according to the latest check.
     pub(super) fn trouble(&self) -> Option<Trouble> {
         self.looked.borrow().as_ref()?.trouble.clone()
     }
 
-    /// Looks for ever; `changed` is called after each look that found something else than the one before.
-    /// `types` are those that it serves, for the event that they cannot be used.
+    /// Checks the library periodically and never returns. Calls `changed` whenever the result differs from the previous
+    /// one. `types` returns the library's types, for the event that reports them as unavailable.
     pub(super) async fn look(&self, types: impl Fn() -> BTreeSet<String>, changed: impl Fn()) {
         loop {
             let before = self.looked.borrow().clone();
             let (path, host, names) = (self.path.clone(), self.host.clone(), types());
             let known = before.clone();
-            let look = move || look_once(&path, &host, &names, known.as_ref());
-            // Reading a library takes milliseconds, on a disk that stalls far more.
-            if let Ok(found) = scheduling::run_ordinary(look).await
+            let run_check = move || look_once(&path, &host, &names, known.as_ref());
+            // Reading a library takes milliseconds, and far longer on a stalled disk.
+            if let Ok(found) = scheduling::run_ordinary(run_check).await
                 && before.as_ref() != Some(&found)
             {
                 self.looked.send_replace(Some(found));
@@ -83,7 +82,7 @@ fn look_once(path: &Path, host: &Path, types: &BTreeSet<String>, before: Option<
     {
         return before.clone();
     }
-    // Marked first: what changes while it is read is found by the next look.
+    // Take the fingerprint first, so that the next check detects a change made during the read.
     let cache = PathBuf::from("/etc/ld.so.cache");
     let cache = (cache.clone(), mark(&cache));
     let check = elf::check_in(&elf::Search::of_this_machine(), Some(host), path);
@@ -92,10 +91,10 @@ fn look_once(path: &Path, host: &Path, types: &BTreeSet<String>, before: Option<
     Looked { trouble: not_loadable(path, types, &check.problems), files }
 }
 
-/// Checks a library once: why it cannot be loaded.
+/// Checks a library once. The error is the reason why it cannot be loaded.
 pub(super) fn check(path: &Path, host: &Path) -> Result<(), String> {
-    let looked = look_once(path, host, &BTreeSet::new(), None);
-    looked.trouble.map_or(Ok(()), |trouble| Err(trouble.why))
+    let result = look_once(path, host, &BTreeSet::new(), None);
+    result.trouble.map_or(Ok(()), |error| Err(error.why))
 }
 
 fn mark(file: &Path) -> Mark {

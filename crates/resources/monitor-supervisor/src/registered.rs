@@ -18,7 +18,7 @@ pub(super) struct Registered {
     libraries: BTreeMap<AbsolutePath, Kept>,
 }
 
-/// A slot, and what keeps its monitor running.
+/// A slot and the task that keeps its monitor running.
 struct Kept {
     slot: Arc<Slot>,
     keeper: JoinHandle<()>,
@@ -32,14 +32,14 @@ impl Registered {
 
     /// The monitor of a library.
     pub(super) fn library(&self, library: &AbsolutePath) -> Option<Arc<Slot>> {
-        self.libraries.get(library).map(|kept| kept.slot.clone())
+        self.libraries.get(library).map(|entry| entry.slot.clone())
     }
 
     pub(super) fn slots(&self) -> Vec<Arc<Slot>> {
-        self.libraries.values().map(|kept| kept.slot.clone()).collect()
+        self.libraries.values().map(|entry| entry.slot.clone()).collect()
     }
 
-    /// All registered types, each with what is known of it.
+    /// All registered types with their availability; `None` while the library is still being loaded.
     pub(super) fn standings(&self) -> Vec<(TypeName, Option<Result<(), TypeProblem>>)> {
         let known = |(kind, library): (&TypeName, &AbsolutePath)| {
             let slot = self.libraries.get(library)?;
@@ -55,15 +55,14 @@ impl Monitors {
         self.0.registered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on these types are served by these libraries, and no others by any. A library that is new
-    /// gets a monitor; one that is not named any more loses its own, and what runs goes on running. Says
-    /// the same as often as you like. Within a runtime.
+    /// Replaces the mapping from types to libraries. Starts a monitor for each new library, and stops the monitor of
+    /// each library that is no longer named; resources keep running. Idempotent. Must be called within a Tokio runtime.
     pub fn register(&self, types: &[TypeSpec]) {
         let types: BTreeMap<TypeName, AbsolutePath> =
             types.iter().map(|spec| (spec.name.clone(), spec.library.clone())).collect();
         let mut registered = self.registered();
-        let defect = registered.libraries.values().any(|kept| kept.keeper.is_finished());
-        if registered.types == types && !defect {
+        let has_dead_task = registered.libraries.values().any(|entry| entry.keeper.is_finished());
+        if registered.types == types && !has_dead_task {
             return;
         }
         let mut wanted: BTreeMap<&AbsolutePath, BTreeSet<TypeName>> = BTreeMap::new();
@@ -72,10 +71,10 @@ impl Monitors {
         }
         let mut libraries = std::mem::take(&mut registered.libraries);
         for (library, names) in wanted {
-            let before = libraries.remove(library).filter(|kept| !kept.keeper.is_finished());
-            let kept = before.unwrap_or_else(|| self.keep_library(library, names.clone()));
-            kept.slot.serve(names);
-            registered.libraries.insert(library.clone(), kept);
+            let before = libraries.remove(library).filter(|entry| !entry.keeper.is_finished());
+            let entry = before.unwrap_or_else(|| self.keep_library(library, names.clone()));
+            entry.slot.serve(names);
+            registered.libraries.insert(library.clone(), entry);
         }
         registered.types = types;
         drop(registered);
@@ -91,15 +90,15 @@ impl Monitors {
 
     fn keep_library(&self, library: &AbsolutePath, types: BTreeSet<TypeName>) -> Kept {
         let program = self.0.host.clone().with_library(library.as_path());
-        let looked_at = Library::new(library.as_path(), &program.path);
-        let slot = Slot::new(program, Some(looked_at), self.0.shared.clone());
+        let checked_library = Library::new(library.as_path(), &program.path);
+        let slot = Slot::new(program, Some(checked_library), self.0.shared.clone());
         // Set first, because events about the library name its types.
         slot.serve(types);
-        let kept = slot.clone();
-        Kept { slot, keeper: tokio::spawn(async move { kept.supervise().await }) }
+        let supervised = slot.clone();
+        Kept { slot, keeper: tokio::spawn(async move { supervised.supervise().await }) }
     }
 
-    /// Resources whose type is served by another monitor now go there.
+    /// Moves each resource whose type is now served by another monitor to that monitor.
     fn move_resources(&self) {
         let mut resources = self.0.resources.lock().unwrap_or_else(PoisonError::into_inner);
         for (id, slot) in resources.iter_mut() {
@@ -114,15 +113,15 @@ impl Monitors {
         }
     }
 
-    /// Whether the registered types can be used on this node. Types of a library that is still being loaded are left out.
+    /// The availability of the registered types on this node. Omits the types of a library that is still being loaded.
     #[must_use]
     pub fn standings(&self) -> Standings {
         let known = self.registered().standings();
         known.into_iter().filter_map(|(name, standing)| Some((name, standing?))).collect()
     }
 
-    /// Which of these types, none of which is registered, cannot be used on this node: all of them, if
-    /// there is no monitor for them.
+    /// Returns those of the given unregistered types that cannot be used on this node. If their monitor is not running,
+    /// that is all of them.
     pub async fn unusable(&self, types: &BTreeSet<TypeName>) -> Standings {
         if types.is_empty() {
             return Standings::new();
@@ -132,13 +131,13 @@ impl Monitors {
             Ok(listed) => listed,
             Err(why) => return types.iter().map(|name| lost(name, why.clone())).collect(),
         };
-        let problem_of: BTreeMap<_, _> = listed.into_iter().map(|it| (it.name, it.problem)).collect();
+        let problem_of: BTreeMap<_, _> = listed.into_iter().map(|entry| (entry.name, entry.problem)).collect();
         let mut unusable = Standings::new();
         for name in types {
             let problem = match problem_of.get(name) {
                 Some(problem) => problem.clone(),
-                // Not every type that there is need be listed: of units there are more than anybody wants
-                // to read. Whoever has it says so, or why not.
+                // The list is not exhaustive, because there are too many systemd units to list. Describing the type
+                // shows whether it exists, and if not, why.
                 None => self.describe(name).await.err(),
             };
             unusable.extend(problem.map(|reason| lost(name, reason)));
@@ -147,7 +146,7 @@ impl Monitors {
     }
 }
 
-/// Asks a library what a type is, in a process that ends again.
+/// Describes a type of a library, using a temporary monitor process.
 pub(super) async fn describe_once(
     host: &Program,
     dirs: &RuntimeDirs,
@@ -159,14 +158,14 @@ pub(super) async fn describe_once(
     let checked = scheduling::run_ordinary(move || library::check(&path, &with)).await;
     checked.map_err(|error| error.to_string())??;
     let place = dirs.create().map_err(|error| error.to_string())?;
-    let (news, _) = monitor_client::news();
-    let monitor = Monitor::start(&program, place, dirs.monitors_cgroup().as_deref(), news).await;
+    let (sender, _) = monitor_client::news();
+    let monitor = Monitor::start(&program, place, dirs.monitors_cgroup().as_deref(), sender).await;
     let monitor = monitor.map_err(|error| error.to_string())?;
     let described = monitor.describe(kind, super::DESCRIBE_MAX).await;
     let Ok(described) = described else {
         let end = monitor.ended().await;
         let why = end.not_loaded.as_ref().map(|why| why.problems.join("; "));
-        return Err(why.unwrap_or_else(|| format!("its process {} while it was loaded", end.how)));
+        return Err(why.unwrap_or_else(|| format!("the plug-in process {} while loading", end.how)));
     };
     monitor.quit(QUIT_MAX).await;
     described

@@ -1,4 +1,4 @@
-//! The folder and the cgroups in which monitors run.
+//! The directory and the cgroups in which monitors run.
 
 use process::Cgroup;
 use resource_api::message::Place;
@@ -8,27 +8,27 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// The folder and the cgroups in which the monitors of a node run. They are the same after a restart of the daemon, so that a monitor finds
-/// what an earlier one started; others after a restart of the machine, when nothing of it runs.
+/// The directory and the cgroups in which the monitors of a node run. They survive a daemon restart, so that a monitor
+/// finds what its predecessor started. They are new after a reboot, when none of that is running.
 #[derive(Debug)]
 pub struct RuntimeDirs {
     node: String,
     run_dir: PathBuf,
-    /// The name of the cgroup, where one is wanted.
+    /// The name of the cgroup; `None` if cgroups are disabled.
     cgroup_name: Option<String>,
-    /// The cgroup, found out at the first use. Below it, `monitors` holds them, and `resources` what
-    /// they run.
+    /// The path of the cgroup, resolved on first use. Its child `monitors` holds the monitors, and `resources` the
+    /// processes that they start.
     cgroup: OnceLock<Option<PathBuf>>,
 }
 
 impl RuntimeDirs {
-    /// Those of a node with this local socket. `id` tells this node's data directory from all others
-    /// on this machine. A cgroup is used where version 2 is mounted and this process may make some.
+    /// The paths for a node with this local socket. `id` distinguishes the node's data directory from all others on
+    /// this machine. Cgroups are used if cgroup v2 is mounted and this process may create cgroups.
     #[must_use]
     pub fn of_node(node: &str, socket: &Path, id: &str) -> Self {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let boot = boot.split('-').next().unwrap_or_default().trim();
-        // Beside the socket: whoever has several nodes on one machine gave each its own.
+        // Next to the socket, because nodes that share a machine already have separate sockets.
         let run_dir = socket.with_extension(format!("run-{boot}"));
         let short: String = id.chars().take(8).collect();
         let cgroup_name = Some(format!("steadfast-{node}-{short}"));
@@ -39,7 +39,7 @@ impl RuntimeDirs {
         &self.run_dir
     }
 
-    /// This folder, and no cgroups.
+    /// Uses the given directory and no cgroups.
     #[must_use]
     pub fn without_cgroups(node: &str, run_dir: PathBuf) -> Self {
         Self { node: node.to_owned(), run_dir, cgroup_name: None, cgroup: OnceLock::new() }
@@ -47,25 +47,27 @@ impl RuntimeDirs {
 
     fn cgroup(&self) -> Option<&Path> {
         let made = self.cgroup.get_or_init(|| {
-            // No controller is switched on below it, so the daemon's own may go on holding the daemon.
+            // No controller is enabled below it, so the daemon may stay in its own cgroup.
             let made = Cgroup::below(&Cgroup::writable_base()?, self.cgroup_name.as_deref()?);
-            let made = made.inspect_err(|error| tracing::warn!(%error, "resources get no cgroups"));
+            let made = made.inspect_err(|error| {
+                tracing::warn!(%error, "could not create a cgroup; resources run without cgroups");
+            });
             Some(made.ok()?.path().to_owned())
         });
         made.as_deref()
     }
 
-    /// Creates the folder and cgroups that are missing, and returns them as a monitor is given them.
+    /// Creates the directory and any missing cgroups, and returns their paths in the form that a monitor receives.
     ///
     /// # Errors
-    /// If the folder cannot be made.
+    /// The directory cannot be created.
     pub(super) fn create(&self) -> io::Result<Place> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.run_dir)?;
         let cgroup = self.resources_cgroup();
         Ok(Place { node: self.node.clone(), run_dir: self.run_dir.clone(), cgroup })
     }
 
-    /// Below which each resource has its cgroup.
+    /// The parent of the per-resource cgroups.
     pub(super) fn resources_cgroup(&self) -> Option<PathBuf> {
         self.below("resources")
     }
@@ -76,15 +78,15 @@ impl RuntimeDirs {
     }
 
     fn below(&self, name: &str) -> Option<PathBuf> {
-        let folder = self.cgroup()?;
-        Some(Cgroup::below(folder, name).ok()?.path().to_owned())
+        let dir = self.cgroup()?;
+        Some(Cgroup::below(dir, name).ok()?.path().to_owned())
     }
 
     /// Removes the cgroups without processes.
     pub(super) fn remove_empty_cgroups(&self) {
-        let Some(folder) = self.cgroup() else { return };
-        for path in [folder.join("monitors"), folder.join("resources"), folder.to_owned()] {
-            // What still runs keeps its own.
+        let Some(dir) = self.cgroup() else { return };
+        for path in [dir.join("monitors"), dir.join("resources"), dir.to_owned()] {
+            // Removal fails, as intended, while a cgroup still has processes.
             let _ = std::fs::remove_dir(path);
         }
     }

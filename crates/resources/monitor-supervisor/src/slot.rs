@@ -1,8 +1,7 @@
-//! One monitor, kept running.
+//! Keeps one monitor process running.
 //!
-//! The monitor of a plug-in has a library: it is started only while the library's files are as they
-//! should be, and it is there only once the library has said which types it serves. Everything else is
-//! the same for all monitors.
+//! The monitor of a plug-in has a library. It is started only while the library's files pass their check, and counts
+//! as running only once the library has listed its types. Everything else is the same for all monitors.
 
 use super::changes::Noticed;
 use super::flapping::Flapping;
@@ -22,54 +21,54 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Probes of one adoption at a time. Each may be an agent, which is some processes; a thousand at once
-/// would starve the very node that is to be rescued.
+/// The maximum number of concurrent probes after a monitor starts. Each may run an agent, which is several processes;
+/// a thousand at once would overload the node that is trying to recover.
 const PROBES_AT_ONCE: usize = 8;
 
-/// A monitor that lived so long is no part of a series of ends.
+/// A monitor that has run this long resets the count of consecutive exits.
 const CALM: Duration = Duration::from_secs(60);
 
-/// The longest wait before another start.
+/// The maximum delay before a restart.
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 
-/// From such a wait on nobody should wait for the next start: its types are lost meanwhile.
+/// Once the restart delay reaches this, calls no longer wait for the restart and the monitor's types are unavailable.
 const TOO_LONG: Duration = Duration::from_secs(4);
 
-/// How long a library may take to say what it serves. Its process gives up after 30 s by itself and says
-/// why, which is better than being killed.
+/// The timeout for a library to list its types. Longer than the 30 s after which its process gives up by itself and
+/// reports the reason, which is more useful than being killed.
 const LOAD_MAX: Duration = Duration::from_secs(40);
 
-/// A monitor, or its absence, with the state that each new process of it is given.
+/// A monitor process, if one is running, and the state that is sent to each new process.
 pub(super) struct Slot {
     program: Program,
     /// The library, if this is the monitor of a plug-in.
     library: Option<Library>,
     shared: Arc<Shared>,
-    /// The types that are registered to it.
+    /// The types that are registered to this monitor.
     types: Mutex<BTreeSet<TypeName>>,
     kept: Mutex<BTreeMap<ResourceId, Kept>>,
-    /// The leases of its groups. Changed only while `kept` is held.
+    /// The leases of its groups. Changed only while `tracked` is locked.
     leases: Mutex<BTreeMap<GroupName, Lease>>,
-    /// How the cluster is. Changed only while `kept` is held.
+    /// The cluster status. Changed only while `tracked` is locked.
     cluster: Mutex<Option<Cluster>>,
-    /// Changed only while `kept` is held, so that a monitor gets every change exactly once.
+    /// Changed only while `tracked` is locked, so that a monitor gets every change exactly once.
     current: watch::Sender<Current>,
     standing: Mutex<Standing>,
     /// Failures whose events are held back.
     flapping: Mutex<Flapping<Noticed>>,
-    /// It kept ending: its types count as lost until one has lived for a while, or its files change.
-    /// Otherwise whatever depends on them would be moved to and fro.
+    /// The monitor exited repeatedly. Its types stay unavailable until a process has run for `STABLE_UPTIME` or the
+    /// library's files change. Otherwise the groups that depend on them would move back and forth.
     given_up: AtomicBool,
 }
 
-/// A resource that it looks after.
+/// A resource that is open in this monitor.
 #[derive(Clone)]
 pub(super) struct Kept {
     pub(super) instance: Instance,
     pub(super) watched: bool,
 }
 
-/// Until when a group may run, and what is stopped first when that has passed.
+/// The deadline of a group, and the order in which its resources are stopped after the deadline.
 struct Lease {
     until: Moment,
     stops: Vec<Vec<ResourceName>>,
@@ -77,13 +76,13 @@ struct Lease {
 
 #[derive(Clone)]
 enum Current {
-    /// It is being started, for the first time or again.
+    /// The monitor is starting or restarting.
     Starting,
-    /// It runs, and serves these types (listed for plug-ins alone).
+    /// The monitor is running and serves these types (listed only for plug-ins).
     Runs(Monitor, Vec<TypeStanding>),
-    /// It cannot be started. Tried again, but nobody should wait for it.
+    /// The monitor cannot be started. The start is retried, but calls do not wait for it.
     Broken(Trouble),
-    /// The daemon stops, or nobody wants it any more.
+    /// The daemon is shutting down, or the library is no longer registered.
     Stopped,
 }
 
@@ -108,7 +107,7 @@ impl Slot {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Its process, while there is one.
+    /// The monitor process, if it is running.
     pub(super) fn running(&self) -> Option<Monitor> {
         match &*self.current.borrow() {
             Current::Runs(monitor, _) => Some(monitor.clone()),
@@ -116,7 +115,7 @@ impl Slot {
         }
     }
 
-    /// From now on these types are registered to it.
+    /// Sets the types that are registered to this monitor.
     pub(super) fn serve(&self, types: BTreeSet<TypeName>) {
         *self.types.lock().unwrap_or_else(PoisonError::into_inner) = types;
     }
@@ -132,45 +131,45 @@ impl Slot {
     }
 
     pub(super) fn open(&self, instance: Instance) {
-        let mut kept = self.kept();
-        let watched = kept.get(&instance.id).is_some_and(|known| known.watched);
-        kept.insert(instance.id.clone(), Kept { instance: instance.clone(), watched });
+        let mut tracked = self.kept();
+        let watched = tracked.get(&instance.id).is_some_and(|resource| resource.watched);
+        tracked.insert(instance.id.clone(), Kept { instance: instance.clone(), watched });
         if let Some(monitor) = self.running() {
             monitor.open(instance);
         }
     }
 
-    /// Forgets a resource; what it was is returned.
+    /// Closes a resource and returns its entry.
     pub(super) fn close(&self, id: &ResourceId) -> Option<Kept> {
-        let mut kept = self.kept();
-        let known = kept.remove(id);
+        let mut tracked = self.kept();
+        let resource = tracked.remove(id);
         self.flapping().forget(id);
         if let Some(monitor) = self.running() {
             monitor.close(id);
         }
-        known
+        resource
     }
 
     pub(super) fn watch(&self, id: &ResourceId, on: bool) {
-        let mut kept = self.kept();
-        let Some(known) = kept.get_mut(id) else { return };
-        known.watched = on;
+        let mut tracked = self.kept();
+        let Some(resource) = tracked.get_mut(id) else { return };
+        resource.watched = on;
         if let Some(monitor) = self.running() {
             monitor.watch(id, on);
         }
     }
 
-    /// Tells what an agent on another node noted. A successor learns it with all other notes.
+    /// Forwards a note set by an agent on another node. A restarted monitor receives it with all other notes.
     pub(super) fn note(&self, note: Note) {
-        let _kept = self.kept();
+        let _lock = self.kept();
         if let Some(monitor) = self.running() {
             monitor.note(note);
         }
     }
 
-    /// Tells how the cluster is, if that is another than before.
+    /// Sends the cluster status to the monitor if it has changed.
     pub(super) fn cluster(&self, cluster: Cluster) {
-        let _kept = self.kept();
+        let _lock = self.kept();
         let mut known = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
         if known.as_ref() == Some(&cluster) {
             return;
@@ -181,18 +180,18 @@ impl Slot {
         *known = Some(cluster);
     }
 
-    /// A group may run until then.
+    /// Sets the deadline of a group.
     pub(super) fn lease(&self, group: &GroupName, until: Moment, stops: &[Vec<ResourceName>]) {
-        let _kept = self.kept();
+        let _lock = self.kept();
         self.leases().insert(group.clone(), Lease { until, stops: stops.to_vec() });
         if let Some(monitor) = self.running() {
             monitor.lease(group.clone(), until, stops.to_vec());
         }
     }
 
-    /// These may run until then.
+    /// Extends the deadlines of these groups.
     pub(super) fn renew(&self, groups: Vec<GroupName>, until: Moment) {
-        let _kept = self.kept();
+        let _lock = self.kept();
         let mut leases = self.leases();
         for group in &groups {
             if let Some(lease) = leases.get_mut(group) {
@@ -205,9 +204,9 @@ impl Slot {
         }
     }
 
-    /// Nothing of it runs any more.
+    /// Removes the deadline of a group that has stopped completely.
     pub(super) fn unlease(&self, group: &GroupName) {
-        let _kept = self.kept();
+        let _lock = self.kept();
         self.leases().remove(group);
         if let Some(monitor) = self.running() {
             monitor.unlease(group.clone());
@@ -220,7 +219,7 @@ impl Slot {
 
     /// The type of a resource.
     pub(super) fn kind_of(&self, id: &ResourceId) -> Option<TypeName> {
-        self.kept().get(id).map(|kept| kept.instance.kind.clone())
+        self.kept().get(id).map(|resource| resource.instance.kind.clone())
     }
 
     pub(super) fn shared(&self) -> &Shared {
@@ -231,38 +230,38 @@ impl Slot {
         self.flapping.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The monitor, as soon as it runs. The error is why it does not.
+    /// Waits up to `limit` for the monitor to run. The error is the reason why it is not running.
     pub(super) async fn monitor(&self, limit: Duration) -> Result<Monitor, String> {
         let mut current = self.current.subscribe();
         let decided = current.wait_for(|current| !matches!(current, Current::Starting));
         let decided = timeout(limit, decided).await.map(|current| current.map(|current| current.clone()));
         match decided {
             Ok(Ok(Current::Runs(monitor, _))) => Ok(monitor),
-            Ok(Ok(Current::Broken(trouble))) => Err(trouble.why),
-            Ok(_) => Err("the daemon stops".to_owned()),
-            Err(_) => Err(format!("the resource monitor for {} is being started", self.program.what)),
+            Ok(Ok(Current::Broken(error))) => Err(error.why),
+            Ok(_) => Err("the daemon is shutting down".to_owned()),
+            Err(_) => Err(format!("the resource monitor for {} is still starting", self.program.what)),
         }
     }
 
-    /// Keeps it running until it is stopped.
+    /// Keeps the monitor running until the slot is stopped.
     pub(super) async fn supervise(self: &Arc<Self>) {
         match &self.library {
             None => self.keep_process().await,
             Some(library) => {
-                let look = library.look(|| self.type_names(), || self.judge());
-                tokio::join!(look, self.keep_process());
+                let check_library = library.look(|| self.type_names(), || self.judge());
+                tokio::join!(check_library, self.keep_process());
             }
         }
     }
 
     async fn keep_process(self: &Arc<Self>) {
-        let mut in_a_row = 0;
+        let mut consecutive_exits = 0;
         let mut first = true;
         while !matches!(*self.current.borrow(), Current::Stopped) {
-            let mut looked = self.library.as_ref().map(Library::looked);
-            if let Some(looked) = &mut looked {
-                // Nothing is known before the first look; its sender lives as long as this.
-                let _ = looked.wait_for(Option::is_some).await;
+            let mut checks = self.library.as_ref().map(Library::looked);
+            if let Some(checks) = &mut checks {
+                // Wait for the first check of the library. The sender lives as long as the slot.
+                let _ = checks.wait_for(Option::is_some).await;
             }
             let began = Instant::now();
             let (broken, how) = match self.start().await {
@@ -272,36 +271,36 @@ impl Slot {
                     self.ended(&end, monitor.pid());
                     (false, Some(end))
                 }
-                Err(trouble) => {
-                    self.set_current(Current::Broken(trouble));
+                Err(error) => {
+                    self.set_current(Current::Broken(error));
                     (true, None)
                 }
             };
-            in_a_row = if began.elapsed() > CALM { 0 } else { in_a_row + 1 };
-            let wait = back_off(in_a_row);
+            consecutive_exits = if began.elapsed() > CALM { 0 } else { consecutive_exits + 1 };
+            let wait = back_off(consecutive_exits);
             if let Some(end) = how.filter(|_| wait >= TOO_LONG) {
                 self.given_up.store(true, Ordering::Relaxed);
                 self.set_current(Current::Broken(trouble::keeps_ending(&end)));
             }
-            let hopeless = broken || self.given_up.load(Ordering::Relaxed);
+            let is_unavailable = broken || self.given_up.load(Ordering::Relaxed);
             let changed = async {
-                match &mut looked {
-                    // What does not work may be mended now; for one that ended once nothing is waited.
-                    Some(looked) if hopeless => looked.changed().await.is_ok(),
+                match &mut checks {
+                    // A change to the files may have fixed a broken library, so retry early.
+                    Some(checks) if is_unavailable => checks.changed().await.is_ok(),
                     _ => std::future::pending().await,
                 }
             };
-            let mended = tokio::select! { () = sleep(wait) => false, mended = changed => mended };
-            if mended {
-                in_a_row = 0;
+            let files_changed = tokio::select! { () = sleep(wait) => false, files_changed = changed => files_changed };
+            if files_changed {
+                consecutive_exits = 0;
                 self.given_up.store(false, Ordering::Relaxed);
             }
         }
-        // The part of the daemon that keeps monitors must not end before the daemon does.
+        // Never return: the supervising task must not finish before the daemon does.
         std::future::pending::<()>().await;
     }
 
-    /// Waits for a monitor's end. One that lives for a while is trusted again.
+    /// Waits for the monitor to exit. Clears the crash-loop state once it has run for `STABLE_UPTIME`.
     async fn until_its_end(&self, monitor: &Monitor) -> Arc<End> {
         if self.given_up.load(Ordering::Relaxed) {
             tokio::select! {
@@ -314,30 +313,30 @@ impl Slot {
         monitor.ended().await
     }
 
-    /// It is that from now on, unless it was stopped; whether it is.
+    /// Sets the process state unless the slot was stopped. Returns whether it was set.
     fn set_current(&self, next: Current) -> bool {
-        let turned = self.current.send_if_modified(|current| {
-            let goes_on = !matches!(current, Current::Stopped);
-            if goes_on {
+        let was_set = self.current.send_if_modified(|current| {
+            let is_active = !matches!(current, Current::Stopped);
+            if is_active {
                 *current = next;
             }
-            goes_on
+            is_active
         });
         self.judge();
-        turned
+        was_set
     }
 
-    /// Finds out whether its types can be used now, and reports it if that has changed.
+    /// Recomputes whether the monitor's types can be used, and reports any change.
     fn judge(&self) {
         let broken = self.library.as_ref().and_then(Library::trouble);
         let next = match (broken, &*self.current.borrow()) {
-            (Some(trouble), Current::Runs(..) | Current::Starting | Current::Broken(_)) => {
-                Standing::Lost(trouble)
+            (Some(error), Current::Runs(..) | Current::Starting | Current::Broken(_)) => {
+                Standing::Lost(error)
             }
             (None, Current::Runs(..)) if self.given_up.load(Ordering::Relaxed) => return,
             (None, Current::Runs(_, types)) => Standing::Serves(types.clone()),
-            (None, Current::Broken(trouble)) => Standing::Lost(trouble.clone()),
-            // As it was: a start takes a moment, and what is known is known until it is over.
+            (None, Current::Broken(error)) => Standing::Lost(error.clone()),
+            // Keep the previous availability until the start, which is brief, has finished.
             (_, Current::Starting | Current::Stopped) => return,
         };
         let before = {
@@ -364,32 +363,32 @@ impl Slot {
     }
 
     async fn start(self: &Arc<Self>) -> Result<(Monitor, Vec<TypeStanding>), Trouble> {
-        if let Some(trouble) = self.library.as_ref().and_then(Library::trouble) {
-            return Err(trouble);
+        if let Some(error) = self.library.as_ref().and_then(Library::trouble) {
+            return Err(error);
         }
         let (dirs, what) = (&self.shared.dirs, &self.program.what);
         let place = dirs.create().map_err(|error| trouble::no_place(what, &error))?;
-        let (news, heard) = monitor_client::news();
-        let started = Monitor::start(&self.program, place, dirs.monitors_cgroup().as_deref(), news).await;
+        let (sender, receiver) = monitor_client::news();
+        let started = Monitor::start(&self.program, place, dirs.monitors_cgroup().as_deref(), sender).await;
         let monitor = started.map_err(|error| trouble::not_started(what, &error))?;
-        tokio::spawn(self.clone().listen(heard));
+        tokio::spawn(self.clone().listen(receiver));
         let Some(library) = &self.library else { return Ok((monitor, Vec::new())) };
         match monitor.types(LOAD_MAX).await {
             Ok(types) => Ok((monitor, types)),
             Err(_) => {
-                monitor.kill(format!("did not serve its library within {} s", LOAD_MAX.as_secs()));
+                monitor.kill(format!("was killed for not loading its library in {} s", LOAD_MAX.as_secs()));
                 let end = monitor.ended().await;
                 Err(trouble::ended_early(library.path(), &self.type_names(), &end))
             }
         }
     }
 
-    /// Tells a new monitor everything, and has it look at everything. Returns false: the next one is not
-    /// the first.
+    /// Sends the full state to a new monitor and has it probe all resources. Always returns `false`, the value of
+    /// `first` for the next monitor.
     fn adopt(self: &Arc<Self>, monitor: &Monitor, types: Vec<TypeStanding>, first: bool) -> bool {
-        let kept = self.kept();
+        let tracked = self.kept();
         if self.library.is_none() {
-            // Only agents note anything.
+            // Only agents use notes.
             self.shared.notes.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(|note| {
                 monitor.note(note);
             });
@@ -400,20 +399,20 @@ impl Slot {
         for (group, Lease { until, stops }) in &*self.leases() {
             monitor.lease(group.clone(), *until, stops.clone());
         }
-        for Kept { instance, watched } in kept.values() {
+        for Kept { instance, watched } in tracked.values() {
             monitor.open(instance.clone());
             if *watched {
                 monitor.watch(&instance.id, true);
             }
         }
         if !self.set_current(Current::Runs(monitor.clone(), types)) {
-            monitor.kill("was ended: nobody wants it any more".to_owned());
+            monitor.kill("was killed because it is no longer needed".to_owned());
             return false;
         }
         let probed: Vec<_> =
-            kept.values().map(|kept| (kept.instance.id.clone(), kept.instance.checks)).collect();
-        drop(kept);
-        tracing::info!(pid = monitor.pid(), "the resource monitor for {} runs", self.program.what);
+            tracked.values().map(|resource| (resource.instance.id.clone(), resource.instance.checks)).collect();
+        drop(tracked);
+        tracing::info!(pid = monitor.pid(), "the resource monitor for {} is running", self.program.what);
         if !first {
             let resources = probed.len() as u64;
             let monitor = self.program.what.clone();
@@ -423,7 +422,7 @@ impl Slot {
         false
     }
 
-    /// Has a monitor probe resources, some at a time; the results are passed on as changes.
+    /// Probes resources with bounded concurrency, and publishes the results as changes.
     fn probe(self: &Arc<Self>, monitor: Monitor, resources: Vec<(ResourceId, Checks)>) {
         let slot = self.clone();
         tokio::spawn(async move {
@@ -442,42 +441,42 @@ impl Slot {
         });
     }
 
-    /// Takes over a resource that another monitor looked after until now.
+    /// Takes over a resource from another monitor.
     pub(super) fn take_over(self: &Arc<Self>, resource: Kept) {
         let (id, checks) = (resource.instance.id.clone(), resource.instance.checks);
         self.open(resource.instance);
         if resource.watched {
             self.watch(&id, true);
         }
-        // One that does not run yet probes everything once it does.
+        // A monitor that is not running yet probes all resources when it starts.
         if let Some(monitor) = self.running() {
             self.probe(monitor, vec![(id, checks)]);
         }
     }
 
     fn ended(&self, end: &End, pid: u32) {
-        let kept = self.kept();
+        let tracked = self.kept();
         if !self.set_current(Current::Starting) {
             return;
         }
-        let names: Vec<String> = kept.keys().take(EVENT_RESOURCES_MAX).map(ToString::to_string).collect();
-        let more = kept.len().saturating_sub(names.len());
-        drop(kept);
+        let names: Vec<String> = tracked.keys().take(EVENT_RESOURCES_MAX).map(ToString::to_string).collect();
+        let more = tracked.len().saturating_sub(names.len());
+        drop(tracked);
         let resources = match (names.len(), more) {
-            (0, _) => "no resource".to_owned(),
+            (0, _) => "none".to_owned(),
             (_, 0) => names.join(", "),
             (_, more) => format!("{}, and {more} more", names.join(", ")),
         };
-        let printed = Some(end.said.clone()).filter(|said| !said.is_empty());
+        let printed = Some(end.said.clone()).filter(|output| !output.is_empty());
         let (monitor, how) = (self.program.what.clone(), end.how.clone());
         (self.shared.raise)(events::MonitorDied { monitor, pid, how, resources, printed }.into());
     }
 
-    /// Asks it to end, for good.
+    /// Stops the slot permanently and asks the monitor to exit.
     pub(super) async fn stop(&self, limit: Duration) {
         let monitor = {
-            // As for all changes: nothing is opened between the two lines.
-            let _kept = self.kept();
+            // As for every change, hold the lock so that no resource is opened between the next two lines.
+            let _lock = self.kept();
             let monitor = self.running();
             self.current.send_replace(Current::Stopped);
             monitor
@@ -488,12 +487,12 @@ impl Slot {
     }
 }
 
-/// So many resources are named by the event that their monitor ended.
+/// The maximum number of resources named in the event for a monitor exit.
 const EVENT_RESOURCES_MAX: usize = 20;
 
-/// At once after a first end, then 1, 2, 4 seconds and so on.
-fn back_off(in_a_row: u32) -> Duration {
-    match in_a_row {
+/// The restart delay: none after the first exit, then 1, 2, 4 seconds and so on.
+fn back_off(consecutive_exits: u32) -> Duration {
+    match consecutive_exits {
         0 | 1 => Duration::ZERO,
         more => Duration::from_secs(1 << (more - 2).min(6)).min(BACK_OFF_MAX),
     }
@@ -505,7 +504,7 @@ mod tests {
 
     #[test]
     fn a_first_end_costs_nothing_and_a_series_ever_more() {
-        let waits: Vec<u64> = (0..12).map(|in_a_row| back_off(in_a_row).as_secs()).collect();
+        let waits: Vec<u64> = (0..12).map(|consecutive_exits| back_off(consecutive_exits).as_secs()).collect();
         assert_eq!(waits, [0, 0, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60]);
     }
 }

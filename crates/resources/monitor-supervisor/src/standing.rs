@@ -1,4 +1,4 @@
-//! Whether the types of a monitor can be used on this node, and telling of it when that changes.
+//! The availability of a monitor's types on this node.
 
 use super::trouble::Trouble;
 use model::TypeName;
@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 /// Whether the types of a monitor can be used.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Standing {
-    /// Nobody has found out yet.
+    /// Not determined yet.
     Unknown,
-    /// It serves these types, or says what is wrong with each.
+    /// The monitor serves these types; each may have its own problem.
     Serves(Vec<TypeStanding>),
     /// None of its types can be used.
     Lost(Trouble),
@@ -19,27 +19,28 @@ pub(super) enum Standing {
 /// Why a type cannot be used on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TypeProblem {
-    /// In a sentence or two.
+    /// The reason, in a sentence or two.
     pub reason: String,
-    /// The number of its event, if there is one.
+    /// The ID of the corresponding event, if there is one.
     pub event: Option<u32>,
 }
 
 impl Standing {
-    /// Whether a type that is registered to this library can be used, and why not; nothing before that is known.
+    /// Whether a type that is registered to this library can be used, and if not, why. `None` until that is known.
     pub(super) fn of_type(&self, kind: &TypeName, library: &str) -> Option<Result<(), TypeProblem>> {
         match self {
             Self::Unknown => None,
-            Self::Lost(trouble) => {
-                Some(Err(TypeProblem { reason: trouble.why.clone(), event: trouble.id() }))
+            Self::Lost(error) => {
+                Some(Err(TypeProblem { reason: error.why.clone(), event: error.id() }))
             }
             Self::Serves(types) => {
-                let reason = match types.iter().find(|standing| standing.name == *kind) {
+                let reason = match types.iter().find(|entry| entry.name == *kind) {
                     Some(TypeStanding { problem: None, .. }) => return Some(Ok(())),
                     Some(TypeStanding { problem: Some(problem), .. }) => problem.clone(),
                     None => {
-                        let names: Vec<_> = types.iter().map(|standing| standing.name.as_str()).collect();
-                        format!("the plug-in {library} has no type `{kind}`; it has: {}", names.join(", "))
+                        let names: Vec<_> = types.iter().map(|entry| entry.name.as_str()).collect();
+                        let names = names.join(", ");
+                        format!("the plug-in {library} has no type `{kind}`; available types: {names}")
                     }
                 };
                 Some(Err(TypeProblem { reason, event: None }))
@@ -48,5 +49,5 @@ impl Standing {
     }
 }
 
-/// Whether types can be used on this node, by name; types of which that is not known yet are left out.
+/// The availability of types on this node, by name. Omits types whose availability is not known yet.
 pub type Standings = BTreeMap<TypeName, Result<(), TypeProblem>>;

@@ -1,4 +1,4 @@
-//! Why a monitor, or the types that it serves, cannot be used on this node: in words, and as an event.
+//! The reasons why a monitor or its types cannot be used on this node, as messages and as events.
 
 use events::Draft;
 use monitor_client::{End, NotLoaded, StartError};
@@ -6,26 +6,26 @@ use resource_api::message::LoadStage;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Where Debian's package manager says which files its packages have.
+/// The directory in which dpkg lists the files of each package.
 const PACKAGES: &str = "/var/lib/dpkg/info";
 
-/// Why something cannot be used.
+/// The reason why a monitor or its types cannot be used.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Trouble {
-    /// In a sentence or two.
+    /// The reason, in a sentence or two.
     pub(super) why: String,
-    /// Its event; none, where another event has reported it already.
+    /// The event to raise; `None` if another event has already reported the problem.
     pub(super) event: Option<Draft>,
 }
 
 impl Trouble {
-    /// The number of its event.
+    /// The ID of the event.
     pub(super) fn id(&self) -> Option<u32> {
         self.event.as_ref().map(|event| event.entry.id)
     }
 }
 
-/// The trouble of a library that cannot be loaded; none, if it can.
+/// The error for a library with these problems; `None` if there are none.
 pub(super) fn not_loadable(
     plugin: &Path,
     types: &BTreeSet<String>,
@@ -48,21 +48,21 @@ pub(super) fn not_loadable(
     Some(Trouble { why: sentences.join("; "), event: Some(event.into()) })
 }
 
-/// The trouble of a monitor that could not be started.
+/// The error for a monitor that could not be started.
 pub(super) fn not_started(monitor: &str, error: &StartError) -> Trouble {
     let why = error.to_string();
     let event = events::MonitorNotStarted { monitor: monitor.to_owned(), problem: why.clone() };
     Trouble { why, event: Some(event.into()) }
 }
 
-/// The trouble of a monitor whose folder cannot be made.
+/// The error for a monitor whose runtime directory could not be created.
 pub(super) fn no_place(monitor: &str, error: &std::io::Error) -> Trouble {
-    let why = format!("its folder cannot be made: {error}");
+    let why = format!("could not create the runtime directory: {error}");
     let event = events::MonitorNotStarted { monitor: monitor.to_owned(), problem: why.clone() };
     Trouble { why, event: Some(event.into()) }
 }
 
-/// The trouble of a monitor that ended before its library served anything.
+/// The error for a monitor that exited before its library listed its types.
 pub(super) fn ended_early(plugin: &Path, types: &BTreeSet<String>, end: &End) -> Trouble {
     let plugin_path = plugin.display().to_string();
     match &end.not_loaded {
@@ -73,7 +73,7 @@ pub(super) fn ended_early(plugin: &Path, types: &BTreeSet<String>, end: &End) ->
                 plugin: plugin_path.clone(),
                 library: plugin_path,
                 symbol: None,
-                expected: "a plug-in that can be loaded".to_owned(),
+                expected: "a loadable plug-in".to_owned(),
                 found: why.clone(),
                 more: None,
                 command: package_command(plugin),
@@ -82,46 +82,46 @@ pub(super) fn ended_early(plugin: &Path, types: &BTreeSet<String>, end: &End) ->
         }
         not_loaded => {
             let why = match not_loaded {
-                Some(said) => said.problems.join("; "),
-                None => format!("its process {} during its start-up", end.how),
+                Some(report) => report.problems.join("; "),
+                None => format!("the plug-in process {} during startup", end.how),
             };
-            let printed = Some(end.said.clone()).filter(|said| !said.is_empty());
+            let printed = Some(end.said.clone()).filter(|output| !output.is_empty());
             let (plugin, problem) = (plugin_path, why.clone());
             let event = events::PluginStartupFailed { types: listed(types), plugin, problem, printed };
-            Trouble { why: format!("its start-up failed: {why}"), event: Some(event.into()) }
+            Trouble { why: format!("the plug-in failed to start: {why}"), event: Some(event.into()) }
         }
     }
 }
 
-/// The trouble of a monitor that keeps ending: each end was reported.
+/// The error for a monitor that exits repeatedly. It has no event, because each exit was already reported.
 pub(super) fn keeps_ending(end: &End) -> Trouble {
-    Trouble { why: format!("its process keeps ending; the last one {}", end.how), event: None }
+    Trouble { why: format!("the monitor process keeps exiting; the last process {}", end.how), event: None }
 }
 
 fn listed(types: &BTreeSet<String>) -> String {
     types.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// The command that mends it. Where nothing was validated, there is nothing to go back to; what helps there is said as
-/// far as this machine can tell.
+/// The command that fixes the problem. Without a baseline there is nothing to restore, so the text also gives the best
+/// alternative that can be determined on this machine.
 fn repair(problem: &elf::Problem, plugin: &Path) -> String {
-    let without = match problem {
+    let fallback = match problem {
         elf::Problem::MissingLibrary { library, .. } => {
-            format!("`apt-file search {library}` names the package to install")
+            format!("`apt-file search {library}` to find the package to install")
         }
         problem => {
             let file = problem.library().map(PathBuf::from);
             package_command(file.as_deref().filter(|file| file.is_absolute()).unwrap_or(plugin))
         }
     };
-    format!("`steadfast repair`, on any node; or, without a baseline, {without}")
+    format!("`steadfast repair` on any node or, without a baseline, {fallback}")
 }
 
 fn package_command(file: &Path) -> String {
     match owner(Path::new(PACKAGES), file) {
         Some(package) => format!("`apt-get install --reinstall {package}`"),
         None => format!(
-            "put the file back that its vendor delivered (no Debian package owns it: `ls -l {}`)",
+            "restore the vendor's original file (no Debian package owns it; see `ls -l {}`)",
             file.display()
         ),
     }
@@ -147,10 +147,10 @@ mod tests {
 
     #[test]
     fn the_package_of_a_file_is_found_also_below_a_merged_usr() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("libvendor4:amd64.list"), "/.\n/lib/libvendor.so.4\n").unwrap();
-        std::fs::write(folder.path().join("libvendor4:amd64.md5sums"), "/usr/lib/other.so\n").unwrap();
-        let owner = |file: &str| owner(folder.path(), Path::new(file));
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("libvendor4:amd64.list"), "/.\n/lib/libvendor.so.4\n").unwrap();
+        std::fs::write(dir.path().join("libvendor4:amd64.md5sums"), "/usr/lib/other.so\n").unwrap();
+        let owner = |file: &str| owner(dir.path(), Path::new(file));
         assert_eq!(owner("/usr/lib/libvendor.so.4").as_deref(), Some("libvendor4:amd64"));
         assert_eq!(owner("/lib/libvendor.so.4").as_deref(), Some("libvendor4:amd64"));
         assert_eq!(owner("/usr/lib/other.so"), None);
