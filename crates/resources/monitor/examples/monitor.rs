@@ -1,6 +1,5 @@
-//! A resource monitor as a program of its own, as small as it can be: first the tool of a cluster that
-//! an OCF agent may have called it as, then the monitor of whoever is at the other end of its standard
-//! input. The tests of agents use it as the tools.
+//! A minimal standalone resource monitor. If an OCF agent invokes it under the name of a Pacemaker tool, it acts as
+//! that tool; otherwise it serves the daemon on its standard input. The agent tests use it as the Pacemaker tools.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The conversation between the daemon and this monitor.
+//! The session with the daemon: reads its messages, dispatches them to resources, and writes the responses.
 
 use crate::deadlines::{self, Deadlines};
 use crate::kind::{MonitorContext, Request};
@@ -18,10 +18,10 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
-/// Serves the daemon at the other end of this socket until it ends, or says so.
+/// Serves the daemon on this socket until it disconnects or sends `Quit`.
 ///
 /// # Errors
-/// If the daemon says what cannot be understood, or the socket fails.
+/// The daemon violates the protocol, or the socket fails.
 pub async fn serve(socket: UnixStream, types: Registry) -> io::Result<()> {
     let (reader, writer) = socket.into_split();
     let mut reader = Reader { from: reader, decoder: Decoder::default() };
@@ -31,32 +31,32 @@ pub async fn serve(socket: UnixStream, types: Registry) -> io::Result<()> {
     outbox.put(FromMonitor::Hello { hello: ours.clone() });
     let Some(first) = reader.next().await? else { return Ok(()) };
     let ToMonitor::Hello { hello, place } = first else {
-        return Err(io::Error::other("the daemon did not say hello"));
+        return Err(io::Error::other("the first message from the daemon was not a handshake"));
     };
     if ours.common(&hello).is_none() {
-        let said = format!(
-            "the daemon ({}) speaks versions {} to {} of the monitors' protocol, this monitor {} to {}",
+        let message = format!(
+            "the daemon ({}) supports monitor protocol versions {} to {}, but this monitor supports {} to {}",
             hello.software, hello.oldest, hello.newest, ours.oldest, ours.newest
         );
-        return Err(io::Error::other(said));
+        return Err(io::Error::other(message));
     }
     let mut resources = ResourceTable::new(types, place, outbox);
     let ended = resources.serve(&mut reader).await;
     if !matches!(ended, Ok(Ended::Quit)) {
-        // Its daemon is gone, and may come back.
+        // The daemon is gone and may restart. Keep enforcing the deadlines meanwhile.
         resources.stay_for_deadlines().await;
     }
-    // What was answered is still written; what runs goes on running.
+    // Flush the pending responses. Resources keep running.
     drop(resources);
     let _ = tokio::time::timeout(Duration::from_secs(1), writing).await;
     ended.map(|_| ())
 }
 
-/// The end of a conversation.
+/// The reason why a session ended.
 enum Ended {
-    /// The daemon said so.
+    /// The daemon sent `Quit`.
     Quit,
-    /// There is nobody at the other end.
+    /// The daemon closed the socket.
     Alone,
 }
 
@@ -65,12 +65,12 @@ struct ResourceTable {
     types: Arc<Registry>,
     context: Arc<MonitorContext>,
     open: BTreeMap<ResourceId, mpsc::UnboundedSender<Order>>,
-    /// Which resource a call was for, so that it can be cancelled; the latest only.
+    /// The resource of each recent call, so that the call can be cancelled.
     calls: BTreeMap<u64, ResourceId>,
     deadlines: Deadlines,
 }
 
-/// Calls that can still be cancelled. Whoever has more under way can wait for the deadlines of the rest.
+/// The number of most recent calls that can be cancelled. Older calls run until they finish or time out.
 const CALLS_MAX: usize = 10_000;
 
 impl ResourceTable {
@@ -80,14 +80,14 @@ impl ResourceTable {
         Self { types: Arc::new(types), context, open: BTreeMap::new(), calls: BTreeMap::new(), deadlines }
     }
 
-    /// Does what is asked, and what deadlines ask for.
+    /// Handles messages from the daemon, and stops groups whose deadline has passed.
     async fn serve(&mut self, reader: &mut Reader) -> io::Result<Ended> {
-        let mut look = tokio::time::interval(deadlines::LOOK);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut poll = tokio::time::interval(deadlines::LOOK);
+        poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
-                _ = look.tick(), if !self.deadlines.is_empty() => {
+                _ = poll.tick(), if !self.deadlines.is_empty() => {
                     for passed in self.deadlines.pass() {
                         tokio::spawn(self.stopping(passed));
                     }
@@ -100,9 +100,9 @@ impl ResourceTable {
         }
     }
 
-    /// Without a daemon: until the last deadline has passed, and what it was for is stopped.
+    /// Runs without a daemon until the last deadline has passed and its group is stopped.
     async fn stay_for_deadlines(&mut self) {
-        // A successor looks after them, and what it changes is not to be answered here.
+        // The next monitor runs the health checks; this one must not react to the changes that it makes.
         for resource in self.open.values() {
             let _ = resource.send(Order::Watch(false));
         }
@@ -113,13 +113,13 @@ impl ResourceTable {
         }
     }
 
-    /// Stops a group whose time is up: in order, and then at any price.
+    /// Stops a group whose deadline has passed: gracefully at first, then by force.
     fn stopping(&self, (group, stops): deadlines::Passed) -> impl Future<Output = ()> + use<> {
-        tracing::warn!(%group, "its lease has ended; it is stopped");
-        let of =
+        tracing::warn!(%group, "the lease has expired; stopping the group");
+        let sender_of =
             |resource: ResourceName| self.open.get(&ResourceId { group: group.clone(), resource }).cloned();
         let layers: Vec<Vec<mpsc::UnboundedSender<Order>>> =
-            stops.into_iter().map(|layer| layer.into_iter().filter_map(of).collect()).collect();
+            stops.into_iter().map(|layer| layer.into_iter().filter_map(sender_of).collect()).collect();
         async move {
             let until = tokio::time::Instant::now() + deadlines::IN_ORDER;
             for layer in layers {
@@ -130,14 +130,14 @@ impl ResourceTable {
                     ended.push(is_done);
                 }
                 for is_done in ended {
-                    // Whoever is gone has nothing to stop any more.
+                    // A resource whose task has exited has nothing left to stop.
                     let _ = is_done.await;
                 }
             }
         }
     }
 
-    /// Does what was asked; false: the conversation is over.
+    /// Handles one message. Returns `false` if the session is over.
     fn take(&mut self, message: ToMonitor) -> bool {
         match message {
             ToMonitor::Hello { .. } => {}
@@ -145,7 +145,7 @@ impl ResourceTable {
             ToMonitor::Ping { nonce } => self.context.send(FromMonitor::Pong { nonce }),
             ToMonitor::List => {
                 let (types, context) = (self.types.clone(), self.context.clone());
-                // Folders of agents are read, which may take some milliseconds.
+                // Listing reads the agent directories, which may take a few milliseconds.
                 tokio::task::spawn_blocking(move || context.send(FromMonitor::Types { types: types.list() }));
             }
             ToMonitor::Describe { kind } => self.describe(kind),
@@ -156,7 +156,7 @@ impl ResourceTable {
                 self.context.cluster_facts().notes.forget(&id);
             }
             ToMonitor::Note { note } => {
-                // What is too much for this monitor was too much for the one that told it.
+                // A note beyond the limit here was also beyond the limit of the monitor that sent it.
                 let _ = self.context.cluster_facts().notes.take(note);
                 self.context.told.notify_waiters();
             }
@@ -180,7 +180,7 @@ impl ResourceTable {
         true
     }
 
-    /// Sends the description of a type, once the type has given it.
+    /// Describes a type in the background and sends the result.
     fn describe(&self, kind: TypeName) {
         let (types, context) = (self.types.clone(), self.context.clone());
         tokio::spawn(async move {
@@ -189,16 +189,16 @@ impl ResourceTable {
                 None => Err(types.why_not(&kind)),
             };
             let (description, reason) =
-                described.map_or_else(|why| (None, why), |it| (Some(it), String::new()));
+                described.map_or_else(|why| (None, why), |description| (Some(description), String::new()));
             context.send(FromMonitor::Described { kind, description, reason });
         });
     }
 
-    /// Hands a call to its resource. One that is not open, or is to start after its lease has ended, fails.
+    /// Passes a call to its resource. Fails it if the resource is not open, or would start after its lease has expired.
     fn call(&mut self, call: u64, id: &ResourceId, request: Request) {
         let outcome =
             if matches!(request.verb, Verb::Online | Verb::Promote) && self.deadlines.has_passed(&id.group) {
-                Outcome::failed(Failure::Cancelled, format!("the lease of {} has ended", id.group))
+                Outcome::failed(Failure::Cancelled, format!("the lease of group {} has expired", id.group))
             } else if self.open.contains_key(id) {
                 self.calls.insert(call, id.clone());
                 if self.calls.len() > CALLS_MAX {
@@ -224,9 +224,9 @@ impl ResourceTable {
                 let _ = known.send(Order::Become(Box::new(instance), resource));
             }
             None => {
-                let (orders, taken) = mpsc::unbounded_channel();
-                tokio::spawn(resource::run_resource(instance, resource, self.context.clone(), taken));
-                self.open.insert(id, orders);
+                let (sender, receiver) = mpsc::unbounded_channel();
+                tokio::spawn(resource::run_resource(instance, resource, self.context.clone(), receiver));
+                self.open.insert(id, sender);
             }
         }
     }
@@ -238,11 +238,11 @@ impl ResourceTable {
     }
 }
 
-/// Waits for all of them.
-async fn futures_of(all: Vec<impl Future<Output = ()> + Send + 'static>) {
-    let tasks: Vec<_> = all.into_iter().map(tokio::spawn).collect();
+/// Runs all futures concurrently and waits for them.
+async fn futures_of(futures: Vec<impl Future<Output = ()> + Send + 'static>) {
+    let tasks: Vec<_> = futures.into_iter().map(tokio::spawn).collect();
     for task in tasks {
-        // One that panicked has stopped what it could.
+        // Ignore a panic: the task has stopped what it could.
         let _ = task.await;
     }
 }
@@ -253,7 +253,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// The next message; nothing at the end.
+    /// Reads the next message; `None` at end of file.
     async fn next(&mut self) -> io::Result<Option<ToMonitor>> {
         let mut buffer = vec![0; 16 << 10];
         loop {
@@ -272,14 +272,14 @@ fn not_understood(error: FrameError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-/// Writes until the last one who could say something is gone.
-async fn write(mut to: OwnedWriteHalf, outbox: Arc<Outbox>) {
+/// Writes queued messages until the outbox is closed and empty, or the socket fails.
+async fn write(mut writer: OwnedWriteHalf, outbox: Arc<Outbox>) {
     while let Some(message) = outbox.next().await {
         let Ok(bytes) = frame::encode(&message) else {
-            tracing::error!("a message is too long and was not sent");
+            tracing::error!("dropped a message to the daemon because it exceeds the size limit");
             continue;
         };
-        if to.write_all(&bytes).await.is_err() {
+        if writer.write_all(&bytes).await.is_err() {
             return;
         }
     }

@@ -1,17 +1,17 @@
-//! The dead-man's switch: until when groups may run here, whatever becomes of the daemon.
+//! The dead man's switch: enforces the deadline of each group on this node, independently of the daemon.
 //!
-//! The daemon tells the deadline of each group, and later ones as its lease is renewed. When one has passed,
-//! this process stops the group by itself: the daemon may be gone, frozen, or without a majority. It looks at
-//! CLOCK_BOOTTIME itself, ten times a second, so it does not matter who slept meanwhile, this process or the
-//! whole machine: the first thing that it does afterwards is to look.
+//! The daemon sends the deadline of each group, and extends it whenever the lease is renewed. When a deadline passes,
+//! this process stops the group by itself, because the daemon may have exited, stalled or lost quorum. It polls
+//! CLOCK_BOOTTIME ten times a second, so an expiry is detected as soon as this process, or the whole machine, resumes
+//! from a suspension.
 //!
-//! If the daemon ends while there are deadlines, this process stays until the last of them. A daemon that is
-//! back before has a monitor of its own, which is told the deadlines from the first grant on; it writes down
-//! that it guards a group (`guards/GROUP` in the folder of monitors: who, by process and start time), and its
-//! predecessor, which looks there before it stops anything, leaves that group to it. A
-//! successor that finds the group stopped writes `closed` there instead.
+//! If the daemon exits while there are deadlines, this process keeps running until the last of them. A daemon that
+//! restarts before then has its own monitor, which receives the deadlines from the first grant on. That monitor records
+//! its PID and start time in `guards/GROUP` in the runtime directory. The old monitor reads this file before it stops
+//! anything, and leaves the group to its successor. A successor that finds the group stopped writes `closed` to the
+//! file instead.
 //!
-//! Deliberately absent: gates. The kernel closes those by itself.
+//! This module does not handle lease gates: the kernel closes those by itself.
 
 use model::{GroupName, ResourceName};
 use rustix::time::{ClockId, clock_gettime};
@@ -19,17 +19,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Between two looks at the clock.
+/// The interval at which deadlines are compared with the clock.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
 
-/// How long all of a group may take to stop in order once its lease has ended. Whoever takes it over waits
-/// for less than a second beyond the lease; what is orderly and takes longer comes too late to be.
+/// The time that a whole group has to stop gracefully after its lease has expired. The next owner waits for less than
+/// a second beyond the lease, so a slower graceful stop would finish too late.
 pub(crate) const IN_ORDER: Duration = Duration::from_millis(500);
 
 /// In a guard file: a later daemon has confirmed that the group is stopped.
 const CLOSED: &str = "closed";
 
-/// Until when groups may run.
+/// The deadlines of the groups on this node.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
     folder: PathBuf,
@@ -41,11 +41,11 @@ pub(crate) struct Deadlines {
 struct Deadline {
     until_ns: u64,
     stops: Vec<Vec<ResourceName>>,
-    /// It has passed, and what was to be stopped is being stopped.
+    /// The deadline has passed, and the stop of the group has begun.
     passed: bool,
 }
 
-/// A group that may not run any more, and in which order it is stopped.
+/// A group whose deadline has passed, and the order in which to stop its resources.
 pub(crate) type Passed = (GroupName, Vec<Vec<ResourceName>>);
 
 impl Deadlines {
@@ -53,18 +53,18 @@ impl Deadlines {
         Self { folder: run_dir.join("guards"), me: identity(std::process::id()), groups: BTreeMap::new() }
     }
 
-    /// A group may run until then.
+    /// Sets the deadline of a group, and records this process in the group's guard file.
     pub(crate) fn lease(&mut self, group: GroupName, until_ns: u64, stops: Vec<Vec<ResourceName>>) {
-        let noted = std::fs::create_dir_all(&self.folder)
+        let recorded = std::fs::create_dir_all(&self.folder)
             .and_then(|()| std::fs::write(self.folder.join(group.as_str()), &self.me));
-        if let Err(error) = noted {
-            // A predecessor that still lives may stop it needlessly.
-            tracing::warn!(%error, %group, "it cannot be noted who guards the group");
+        if let Err(error) = recorded {
+            // A predecessor that is still running may stop the group needlessly.
+            tracing::warn!(%error, %group, "could not record this monitor in the guard file of the group");
         }
         self.groups.insert(group, Deadline { until_ns, stops, passed: false });
     }
 
-    /// These may run until then, unless their time is up already.
+    /// Extends the deadlines of these groups, except those that have already expired.
     pub(crate) fn renew(&mut self, groups: &[GroupName], until_ns: u64) {
         for group in groups {
             if let Some(deadline) = self.groups.get_mut(group).filter(|deadline| !deadline.passed) {
@@ -73,7 +73,7 @@ impl Deadlines {
         }
     }
 
-    /// Nothing of it runs here any more.
+    /// Removes the deadline of a group that has stopped completely on this node.
     pub(crate) fn closed(&mut self, group: &GroupName) {
         self.groups.remove(group);
         let file = self.folder.join(group.as_str());
@@ -85,17 +85,17 @@ impl Deadlines {
         }
     }
 
-    /// Whether a group's time is up, so that nothing of it may be started.
+    /// Whether the deadline of a group has passed, so that none of its resources may be started.
     pub(crate) fn has_passed(&self, group: &GroupName) -> bool {
         self.groups.get(group).is_some_and(|deadline| deadline.passed || deadline.until_ns <= now_ns())
     }
 
-    /// Whether there is anything to look at.
+    /// Whether there are no deadlines to enforce.
     pub(crate) fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
 
-    /// What has to be stopped now; each is named once.
+    /// Returns the groups that must be stopped now. Each expiry is returned only once.
     pub(crate) fn pass(&mut self) -> Vec<Passed> {
         let now = now_ns();
         let due = self.groups.iter_mut().filter(|(_, deadline)| !deadline.passed && deadline.until_ns <= now);
@@ -106,8 +106,8 @@ impl Deadlines {
         passed.collect()
     }
 
-    /// For one whose daemon is gone: as [`Self::pass`], without what a successor guards; what is named is
-    /// forgotten here.
+    /// Like [`Self::take_expired`], for a monitor whose daemon is gone. Drops the groups that a successor has taken
+    /// over, and forgets the groups that it returns.
     pub(crate) fn pass_as_orphan(&mut self) -> Vec<Passed> {
         // Not only at the deadline: after a restart grace period, the successor may be long done with the group.
         let taken: Vec<GroupName> =
@@ -120,7 +120,7 @@ impl Deadlines {
         passed
     }
 
-    /// Whether another monitor, which lives, has written down that it guards the group, or has closed it.
+    /// Whether the guard file names another running monitor, or marks the group as closed.
     fn has_successor(&self, group: &GroupName) -> bool {
         let file = self.folder.join(group.as_str());
         let Ok(guard) = std::fs::read_to_string(&file) else { return false };
@@ -133,10 +133,10 @@ impl Deadlines {
     }
 }
 
-/// A process, by its number and its start, so that one that has the same number later is another one.
+/// Identifies a process by PID and start time, so that a reused PID does not match.
 fn identity(pid: u32) -> String {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // Behind the name, which may hold anything, the twentieth word.
+    // The start time is the twentieth field after the command name, which may contain any character.
     let start = stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(19)).unwrap_or("gone");
     format!("{pid} {start}")
 }
@@ -158,28 +158,28 @@ mod tests {
 
     #[test]
     fn a_deadline_that_has_passed_is_told_once_and_not_revived() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut deadlines = Deadlines::new(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let mut deadlines = Deadlines::new(dir.path());
         deadlines.lease(group("a"), now_ns() + 60_000_000_000, Vec::new());
         assert!(deadlines.pass().is_empty());
         deadlines.renew(&[group("a"), group("stranger")], now_ns());
         assert_eq!(deadlines.pass(), [(group("a"), Vec::new())]);
         assert!(deadlines.pass().is_empty() && deadlines.has_passed(&group("a")));
         deadlines.renew(&[group("a")], u64::MAX);
-        assert!(deadlines.has_passed(&group("a")), "it has to be leased anew");
+        assert!(deadlines.has_passed(&group("a")), "an expired group needs a new lease");
         deadlines.lease(group("a"), u64::MAX, Vec::new());
         assert!(!deadlines.has_passed(&group("a")));
     }
 
     #[test]
     fn a_successor_that_lives_takes_over_the_guard_and_one_that_is_gone_does_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut orphan = Deadlines::new(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let mut orphan = Deadlines::new(dir.path());
         for name in ["kept", "taken", "abandoned"] {
             orphan.lease(group(name), 0, Vec::new());
         }
         let mut sleeper = std::process::Command::new("sleep").arg("60").spawn().unwrap();
-        let guards = folder.path().join("guards");
+        let guards = dir.path().join("guards");
         std::fs::write(guards.join("taken"), identity(sleeper.id())).unwrap();
         std::fs::write(guards.join("abandoned"), "1 0").unwrap();
         let stopped: Vec<GroupName> = orphan.pass_as_orphan().into_iter().map(|(group, _)| group).collect();

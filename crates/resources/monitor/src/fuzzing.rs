@@ -1,13 +1,13 @@
-//! A door for the fuzz targets: what an agent says of itself, as the monitor understands it.
+//! The entry point for the fuzz target of the OCF metadata parser.
 //!
-//! Nothing here is called by the monitor.
+//! The monitor itself does not call this module.
 
 use resource_api::TypeDescription;
 
-/// Understands the metadata of the agent of this name.
+/// Parses the metadata of the named agent.
 ///
 /// # Errors
-/// Why not, as whoever asks for the type is told.
+/// The metadata is invalid. The message is the one that a request to describe the type would return.
 pub fn metadata(name: &str, text: &str) -> Result<TypeDescription, String> {
     crate::types::ocf::described(name, text)
 }

@@ -9,51 +9,51 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What is awaited. Dropping it ends what it started and has not finished.
+/// A boxed future. Dropping it cancels its unfinished work, including any process that it started for that work.
 pub type Future<T> = Pin<Box<dyn std::future::Future<Output = T> + Send>>;
 
-/// A type.
+/// A resource type.
 pub trait ResourceType: Send + Sync {
-    /// Why it cannot be used on this node; nothing: it can. Cheap: asked for each type of a list.
+    /// The reason why the type cannot be used on this node, if any. Must be cheap: it is called for each listed type.
     fn problem(&self) -> Option<String> {
         None
     }
 
-    /// What it is. The error is why it does not say.
+    /// Describes the type. The error is the reason why no description is available.
     fn describe(&self) -> Future<Result<TypeDescription, String>>;
 
-    /// A resource of this type. Touches nothing yet.
+    /// Creates a resource of this type, without side effects.
     ///
     /// # Errors
-    /// If it cannot be one: why.
+    /// The instance is not valid for this type.
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome>;
 }
 
-/// Types that share the first word of their names, such as `ocf` in `ocf:heartbeat:Dummy`.
+/// A set of types whose names share a prefix, such as `ocf` in `ocf:heartbeat:Dummy`.
 pub trait Family: Send + Sync {
     /// The type of this name, if there is one on this node.
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>>;
 
-    /// Why there is none, and what to do about it.
+    /// Explains why the type was not found, and how to fix that.
     fn why_not(&self, kind: &TypeName) -> String;
 
-    /// All that there are on this node. May read folders.
+    /// Lists the types on this node. May read directories.
     fn list(&self) -> Vec<TypeStanding>;
 }
 
-/// A resource. Calls never overlap, except that `terminate` may come while another is cut short.
+/// A resource. Calls never overlap, except that `terminate` may start while another call is being cancelled.
 pub trait Resource: Send + Sync {
-    /// Does something. The deadline is kept by the caller, by dropping the future; a type that tells its
-    /// agent how long it has finds it in the request.
+    /// Runs an operation. The caller enforces the deadline by dropping the future; the request includes the deadline
+    /// for types that pass it on to an agent.
     fn call(self: Arc<Self>, request: Request) -> Future<Outcome>;
 
-    /// The cluster has it no more: what its type keeps for it between calls goes.
+    /// Removes the state that the type keeps between calls. Called when the resource is removed from the cluster.
     fn forget(self: Arc<Self>) -> Future<()> {
         Box::pin(async {})
     }
 
-    /// Ends when the kernel, or a service manager, says that the resource is not any more as it was:
-    /// with how it is now. Only awaited while the resource is watched, and after each call anew.
+    /// Resolves with the new state when the kernel or a service manager reports a change. Awaited only while the
+    /// resource is watched, and created again after each call.
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(std::future::pending())
     }
@@ -64,21 +64,21 @@ pub trait Resource: Send + Sync {
 pub struct Request {
     /// The verb that is called.
     pub verb: Verb,
-    /// How long it may take.
+    /// The timeout of the call.
     pub deadline: Duration,
-    /// What the verb has to know besides.
+    /// Additional arguments of the verb.
     pub arguments: BTreeMap<String, String>,
 }
 
-/// The context that all resources of a monitor share: its place, and the way to the daemon.
+/// The context that all resources of a monitor share: its environment and the channel to the daemon.
 #[derive(Debug)]
 pub struct MonitorContext {
-    /// The node, a folder, and perhaps a cgroup.
+    /// The node name, the runtime directory and the optional cgroup.
     pub place: Place,
     pub(crate) outbox: Arc<Outbox>,
-    /// What the daemon told, and agents noted since.
+    /// The state received from the daemon, plus the notes that local agents have set since.
     pub(crate) known: Mutex<ClusterFacts>,
-    /// The daemon has told something that an agent noted.
+    /// Notified when a note arrives from the daemon.
     pub(crate) told: tokio::sync::Notify,
 }
 
@@ -99,21 +99,22 @@ impl MonitorContext {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells the daemon something.
-    pub fn send(&self, news: FromMonitor) {
-        self.outbox.put(news);
+    /// Queues a message for the daemon.
+    pub fn send(&self, message: FromMonitor) {
+        self.outbox.put(message);
     }
 }
 
 impl Drop for MonitorContext {
     fn drop(&mut self) {
-        // Nobody is left who could say something.
+        // No sender is left.
         self.outbox.close();
     }
 }
 
-/// A verb that a type does not have.
+/// The outcome for a verb that a type does not implement.
 #[must_use]
 pub fn unimplemented(verb: Verb) -> Outcome {
-    Outcome::failed(resource_api::Failure::Unimplemented, format!("it has no `{verb}`"))
+    let reason = format!("the resource type does not support `{verb}`");
+    Outcome::failed(resource_api::Failure::Unimplemented, reason)
 }

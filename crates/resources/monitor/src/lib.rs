@@ -1,21 +1,20 @@
-//! The resource monitor: the process that touches what the cluster runs.
+//! The resource monitor: the process that starts, checks and stops resources.
 //!
-//! The daemon decides and never waits for an agent; a monitor waits and never decides. They talk over a
-//! socket pair that the monitor finds as its standard input (crate `resource-api`).
+//! The daemon makes the decisions and never blocks on an agent; the monitor runs the operations and decides nothing.
+//! They communicate over a socket pair, which is the monitor's standard input (crate `resource-api`).
 //!
-//! * `conversation` reads and writes messages, and hands each to the resource that it is for;
-//!   what is not written yet waits in `outbox`, of each resource no more than how it is now.
-//! * `deadlines` is the dead-man's switch: what may not run any more is stopped, also without a daemon.
-//! * `resource` looks after one resource: one call at a time, each under its deadline, looks at
-//!   intervals while it is watched, and the kernel's word where it gives one.
-//! * [`kind`] is what a resource type has to be; `types/` holds one folder or file for each.
-//! * [`shim`] is what this program is when an OCF agent calls it by the name of a cluster's tool.
+//! * `session` reads and writes messages, and dispatches each to its resource. Unsent messages wait in `outbox`,
+//!   which keeps only the latest state change of each resource.
+//! * `deadlines` is the dead man's switch: it stops groups whose lease has expired, even without a daemon.
+//! * `resource` runs one resource: one call at a time, each with a deadline. While the resource is watched, it runs
+//!   periodic health checks and waits for kernel notifications where they are available.
+//! * [`kind`] defines the traits of a resource type; `types/` has one module for each type.
+//! * [`shim`] is this program's behaviour when an OCF agent invokes it under the name of a Pacemaker tool.
 //!
-//! A monitor keeps nothing over its own end. Its successor is told every resource again and finds out
-//! by probing what runs: whatever a type starts must be findable from its instance alone.
+//! A monitor keeps no state across a restart. Its successor receives every resource again and probes it, so a type
+//! must be able to find everything that it started from the instance alone.
 //!
-//! Deliberately absent: what should run where, how often a failure is met with another try, and any
-//! word to another node.
+//! The monitor does not decide placement or restart policy, and does not communicate with other nodes.
 
 mod conversation;
 mod deadlines;
@@ -36,27 +35,28 @@ use std::os::fd::AsFd;
 use std::process::ExitCode;
 use tokio::net::UnixStream;
 
-/// Serves the daemon at the other end of standard input until it ends, or says so.
+/// Serves the daemon on standard input until it disconnects or sends `Quit`.
 #[must_use]
 pub fn run() -> ExitCode {
     let served = || -> std::io::Result<()> {
         let socket = std::os::unix::net::UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
         socket.set_nonblocking(true)?;
-        // What the kernel refuses, the daemon has told already. Agents and services are ordinary all the same.
+        // The daemon has already reported it if the kernel denies real-time priority. Agents and services run at normal
+        // priority either way.
         let make_real_time = || drop(scheduling::make_real_time());
         make_real_time();
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().on_thread_start(make_real_time).build()?;
         let served = runtime
             .block_on(async { serve(UnixStream::from_std(socket)?, Registry::of_this_machine()).await });
-        // Whoever waits for a dead disk beside this thread waits on, and nobody for him.
+        // Do not wait for threads that may be blocked on a dead disk.
         runtime.shutdown_background();
         served
     };
     match served() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(%error, "the resource monitor ends: the daemon cannot be talked to");
+            tracing::error!(%error, "the resource monitor is exiting: cannot communicate with the daemon");
             ExitCode::FAILURE
         }
     }

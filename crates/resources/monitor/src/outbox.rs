@@ -1,8 +1,8 @@
-//! Messages of this monitor that the daemon has not read yet.
+//! The queue of messages that have not yet been written to the daemon.
 //!
-//! A daemon that stands still reads nothing, while resources go on changing. So of each resource only
-//! its latest change waits, with the count of those that it overtook, and of each note the latest; of
-//! everything else there is as much as the daemon itself has asked for.
+//! A stalled daemon reads nothing while resources keep changing. To bound the queue, it keeps only the latest change of
+//! each resource, with the number of changes superseded, and the latest value of each note. The number of other
+//! messages is bounded by the daemon's own requests.
 
 use resource_api::notes::NoteAbout;
 use resource_api::{FromMonitor, Latest, ResourceId};
@@ -53,13 +53,13 @@ impl Outbox {
         self.more.notify_one();
     }
 
-    /// Nothing will be put any more.
+    /// Marks the end of the messages.
     pub(crate) fn close(&self) {
         self.waiting().closed = true;
         self.more.notify_one();
     }
 
-    /// The next, as soon as there is one; nothing, once it is closed and empty. For one reader.
+    /// Waits for the next message; `None` once the outbox is closed and empty. Supports a single reader.
     pub(crate) async fn next(&self) -> Option<FromMonitor> {
         loop {
             {
@@ -94,16 +94,16 @@ mod tests {
         }
         outbox.close();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let said = runtime.block_on(async {
-            let mut said = Vec::new();
+        let messages = runtime.block_on(async {
+            let mut messages = Vec::new();
             while let Some(message) = outbox.next().await {
-                said.push(message);
+                messages.push(message);
             }
-            said
+            messages
         });
-        let [FromMonitor::Pong { .. }, FromMonitor::Changed { outcome, left_out: 99_999, .. }] = &said[..]
+        let [FromMonitor::Pong { .. }, FromMonitor::Changed { outcome, left_out: 99_999, .. }] = &messages[..]
         else {
-            panic!("{said:?}")
+            panic!("{messages:?}")
         };
         assert_eq!(*outcome, Outcome::running());
     }

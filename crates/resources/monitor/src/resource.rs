@@ -1,11 +1,11 @@
 //! Runs one resource: its calls, its deadlines and its health checks.
 //!
-//! * One call at a time, in the order in which they were asked for.
-//! * Whoever asks for an end does not wait for a look: `offline` cuts a running look short, and
-//!   `terminate` cuts short whatever runs and forgets what waits.
-//! * Each call has its deadline. What is not done by then is dropped, which ends what it started.
-//! * While the resource is watched it is looked at, and what changes is told once: that it is not any
-//!   more as it should be, and that it is again.
+//! * Calls run one at a time, in the order of their arrival.
+//! * A stop does not wait for a health check: `offline` cancels a running check, and `terminate` cancels the running
+//!   call and all queued calls.
+//! * Each call has a deadline. At the deadline its future is dropped, which kills what it started.
+//! * While the resource is watched, it is checked periodically. Each transition between healthy and unhealthy is
+//!   reported once.
 
 use crate::kind::{Future, MonitorContext, Request, Resource};
 use resource_api::message::NoticedBy;
@@ -17,31 +17,31 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// An order to a resource.
+/// A command for the task of a resource.
 pub(crate) enum Order {
-    /// A call of this number.
+    /// Runs a call with this ID.
     Call(u64, Request),
-    /// It is not wanted any more.
+    /// Cancels the call with this ID.
     Cancel(u64),
-    /// Look after it, or not.
+    /// Turns health checks on or off.
     Watch(bool),
-    /// Its lease has ended: stop it, in order until this moment, and then at any price.
+    /// The lease has expired: stops the resource gracefully until this instant, then by force.
     End(Instant, oneshot::Sender<()>),
-    /// The cluster has it no more.
+    /// The resource was removed from the cluster.
     Forget,
-    /// From now on it is this.
+    /// Replaces the definition of the resource.
     Become(Box<Instance>, Result<Arc<dyn Resource>, Outcome>),
 }
 
-/// How long what is done by force may take: a signal, and some looks at whether it worked.
+/// The timeout for a forced stop: sending a signal, and polling until it has taken effect.
 const BY_FORCE: Duration = Duration::from_secs(5);
 
-/// Looks after a resource until nobody can give it orders any more.
+/// Runs the task of a resource until its command channel is closed.
 pub(crate) async fn run_resource(
     instance: Instance,
     resource: Result<Arc<dyn Resource>, Outcome>,
     context: Arc<MonitorContext>,
-    mut orders: mpsc::UnboundedReceiver<Order>,
+    mut commands: mpsc::UnboundedReceiver<Order>,
 ) {
     let mut this = RunningResource {
         instance,
@@ -56,8 +56,8 @@ pub(crate) async fn run_resource(
         this.begin();
         tokio::select! {
             biased;
-            order = orders.recv() => match order {
-                Some(order) => this.take(order),
+            command = commands.recv() => match command {
+                Some(command) => this.take(command),
                 None => return,
             },
             outcome = progress(&mut this.running) => this.finished(outcome),
@@ -74,12 +74,12 @@ struct RunningResource {
     waiting: VecDeque<(u64, Request)>,
     running: Option<Running>,
     watched: Option<Watch>,
-    /// The kernel's word, while somebody wants to hear it.
+    /// Resolves on a kernel notification. Pending forever while the resource is not watched.
     changed: Future<Outcome>,
 }
 
 struct Running {
-    /// The call that it answers; nothing: a look of our own.
+    /// The ID of the call; `None` for an operation that the monitor started itself.
     call: Option<u64>,
     verb: Verb,
     began: Instant,
@@ -89,10 +89,10 @@ struct Running {
 struct Watch {
     looks_alive: Option<Instant>,
     is_alive: Option<Instant>,
-    /// Whether the last thing that was told, or expected, is that it runs.
+    /// Whether the resource was last reported as healthy, or is expected to be.
     good: bool,
-    /// The last look had no answer within its deadline. That says nothing of the resource: the machine may have
-    /// been busy. The second one in a row is a failure.
+    /// The last check timed out. One timeout says nothing about the resource, because the machine may have been busy.
+    /// A second consecutive timeout is a failure.
     unanswered: bool,
 }
 
@@ -116,8 +116,8 @@ impl Watch {
     }
 }
 
-/// When the next look is due. All resources look at the same moments, a tenth of a second apart, so that
-/// a thousand of them wake this process ten times a second and not a thousand times.
+/// The time of the next check, or `None` if the interval is 0. Times are aligned to a 100 ms grid, so that a thousand
+/// resources wake this process ten times a second rather than a thousand times.
 fn after(interval_ms: u64) -> Option<Instant> {
     static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
     const GRID_MS: u64 = 100;
@@ -131,16 +131,15 @@ fn after(interval_ms: u64) -> Option<Instant> {
 }
 
 impl RunningResource {
-    /// Adds a call to those that wait. One that ends the resource cuts a running look short, and `terminate`
-    /// whatever runs or waits.
+    /// Queues a call. `offline` cancels a running check; `terminate` cancels the running call and all queued calls.
     fn enqueue(&mut self, call: u64, request: Request) {
-        let ends = matches!(request.verb, Verb::Offline | Verb::Terminate);
-        let by_force = request.verb == Verb::Terminate;
-        if self.running.as_ref().is_some_and(|running| ends && running.verb.only_looks() || by_force) {
+        let is_stop = matches!(request.verb, Verb::Offline | Verb::Terminate);
+        let is_forced = request.verb == Verb::Terminate;
+        if self.running.as_ref().is_some_and(|running| is_stop && running.verb.only_looks() || is_forced) {
             self.cut_short();
         }
-        if by_force {
-            self.cancel_waiting(|verb| format!("`{verb}` was overtaken by `terminate`"));
+        if is_forced {
+            self.cancel_waiting(|verb| format!("`{verb}` was superseded by `terminate`"));
         }
         self.waiting.push_back((call, request));
     }
@@ -152,8 +151,8 @@ impl RunningResource {
         }
     }
 
-    fn take(&mut self, order: Order) {
-        match order {
+    fn take(&mut self, command: Order) {
+        match command {
             Order::Call(call, request) => self.enqueue(call, request),
             Order::Cancel(call) => {
                 if self.running.as_ref().is_some_and(|running| running.call == Some(call)) {
@@ -167,7 +166,7 @@ impl RunningResource {
                 self.watched = None;
                 self.changed = Box::pin(pending());
                 self.cut_short();
-                self.cancel_waiting(|verb| format!("`{verb}`: the lease of its group has ended"));
+                self.cancel_waiting(|verb| format!("`{verb}` was cancelled because the lease has expired"));
                 self.running = Some(self.ending(until, done));
             }
             Order::Watch(true) => {
@@ -199,7 +198,7 @@ impl RunningResource {
         }
     }
 
-    /// Begins the next call, if none runs.
+    /// Starts the next queued call if none is running.
     fn begin(&mut self) {
         if self.running.is_none()
             && let Some((call, request)) = self.waiting.pop_front()
@@ -219,7 +218,7 @@ impl RunningResource {
                 let work = resource.clone().call(request);
                 Box::pin(async move {
                     timeout(deadline, work).await.unwrap_or_else(|_| {
-                        let why = format!("`{verb}` was ended after {} ms", deadline.as_millis());
+                        let why = format!("`{verb}` did not finish in {}", model::HumanDuration(deadline));
                         Outcome::failed(Failure::TimedOut, why)
                     })
                 })
@@ -228,18 +227,18 @@ impl RunningResource {
         Running { call, verb, began: Instant::now(), work }
     }
 
-    /// Offline for as long as there is time, and then by force.
+    /// Runs `offline` with the deadline `until`, then `terminate` unless the resource has stopped.
     fn ending(&self, until: Instant, done: oneshot::Sender<()>) -> Running {
         let request = |verb, deadline| Request { verb, deadline, arguments: BTreeMap::new() };
-        let left = until.saturating_duration_since(Instant::now());
-        let (in_order, by_force) = (
-            self.work(None, request(Verb::Offline, left)).work,
+        let remaining = until.saturating_duration_since(Instant::now());
+        let (graceful, forced) = (
+            self.work(None, request(Verb::Offline, remaining)).work,
             self.work(None, request(Verb::Terminate, BY_FORCE)).work,
         );
         let work: Future<Outcome> = Box::pin(async move {
-            let mut outcome = in_order.await;
+            let mut outcome = graceful.await;
             if !matches!(outcome.verdict, Verdict::Done | Verdict::NotRunning) {
-                outcome = by_force.await;
+                outcome = forced.await;
             }
             let _ = done.send(());
             outcome
@@ -247,11 +246,11 @@ impl RunningResource {
         Running { call: None, verb: Verb::Terminate, began: Instant::now(), work }
     }
 
-    /// Ends what runs.
+    /// Cancels the running operation.
     fn cut_short(&mut self) {
         if let Some(Running { call, verb, began, work }) = self.running.take() {
             drop(work);
-            let why = format!("`{verb}` was cut short");
+            let why = format!("`{verb}` was interrupted");
             self.answer(call, Outcome::failed(Failure::Cancelled, why), began.elapsed());
         }
     }
@@ -259,26 +258,26 @@ impl RunningResource {
     fn finished(&mut self, outcome: Outcome) {
         let Some(Running { call, verb, began, .. }) = self.running.take() else { return };
         match (call, verb) {
-            // What is not there any more is told by whoever looks next.
+            // A stop after lease expiry is not reported here; the next check or probe finds the resource stopped.
             (None, Verb::Terminate) => {}
             (None, _) if self.looks_again(verb, &outcome) => {}
             (None, Verb::IsAlive) => self.noticed(outcome, NoticedBy::IsAlive),
             (None, _) => self.noticed(outcome, NoticedBy::LooksAlive),
             (call, _) => {
                 if let (Some(watch), Verb::Online, true) = (&mut self.watched, verb, outcome.is_good()) {
-                    // Whoever is told that it is online is told of its next end too.
+                    // The daemon now considers the resource online, so its next failure must be reported.
                     watch.good = true;
                 }
                 self.answer(call, outcome, began.elapsed());
                 if self.watched.is_some() && !verb.only_looks() {
-                    // What the kernel says is of what runs now.
+                    // Subscribe again, so that notifications refer to what is running now.
                     self.listen();
                 }
             }
         }
     }
 
-    /// Has a look that had no answer repeated at once. Whether it is.
+    /// Schedules an immediate retry of a check that timed out for the first time. Returns whether it did.
     fn looks_again(&mut self, verb: Verb, outcome: &Outcome) -> bool {
         let Some(watch) = &mut self.watched else { return false };
         let has_answer = outcome.verdict != Verdict::Failed { failure: Failure::TimedOut };
@@ -308,7 +307,7 @@ impl RunningResource {
 
     fn noticed(&mut self, outcome: Outcome, noticed_by: NoticedBy) {
         if noticed_by == NoticedBy::Event {
-            // It has been said. What comes next begins with the next call, or with a look that is good.
+            // The notification is consumed. The next call or successful check subscribes again.
             self.changed = Box::pin(pending());
         }
         let Some(watch) = &mut self.watched else { return };
@@ -322,7 +321,7 @@ impl RunningResource {
         }
     }
 
-    /// A look is due. While something else runs it is not taken, and is due again later.
+    /// Starts the check that is due. If a call is running or queued, the check is skipped until its next interval.
     fn look(&mut self) {
         let (checks, now) = (self.instance.checks, Instant::now());
         let Some(watch) = &mut self.watched else { return };
@@ -334,7 +333,7 @@ impl RunningResource {
         if is_alive {
             watch.is_alive = after(checks.is_alive_ms);
         }
-        // The thorough look is worth the cheap one too.
+        // If both are due, `is-alive` also covers `looks-alive`.
         let (verb, deadline_ms) = match is_alive {
             true => (Verb::IsAlive, checks.is_alive_deadline_ms),
             false if looks_alive => (Verb::LooksAlive, checks.looks_alive_deadline_ms),

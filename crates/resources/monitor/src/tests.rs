@@ -1,4 +1,4 @@
-//! A monitor in this process, its daemon the test, its types made up.
+//! Tests that run a monitor in this process, with the test acting as its daemon.
 
 mod calls;
 mod client;

@@ -1,6 +1,6 @@
-//! Monitors on hosts of their own: what they do to real interfaces and disks, and notice of them.
+//! Monitors on lab hosts: how they manage real interfaces, disks and units, and detect changes to them.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+#![allow(clippy::unwrap_used, reason = "test helpers are test code")]
 
 #[path = "hosted/client.rs"]
 mod client;

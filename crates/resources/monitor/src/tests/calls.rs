@@ -1,4 +1,4 @@
-//! Calls: in order, under deadlines, cut short by what is more urgent.
+//! Calls: ordering, deadlines, and cancellation by more urgent calls.
 
 use super::client::{id, with_monitor};
 use super::scripted::{Script, registry};
@@ -27,7 +27,7 @@ fn a_dummy_lives_its_life_and_is_found_again_by_probing() {
         daemon.open("a", "dummy", Checks::default()).await;
         assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::running());
         assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
-        assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done(), "twice is as good as once");
+        assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done(), "offline is idempotent");
         assert_eq!(daemon.call("a", Verb::LooksAlive).await, Outcome::not_running());
         assert_eq!(failure(&daemon.call("a", Verb::Promote).await), Some(Failure::Unimplemented));
     });
@@ -54,7 +54,7 @@ fn a_call_that_hangs_is_ended_at_its_deadline_and_the_next_one_runs() {
         daemon.open("b", "scripted", Checks::default()).await;
         let hangs = daemon.ask("a", Verb::Online, Duration::from_millis(50)).await;
         let after = daemon.ask("a", Verb::Offline, LONG).await;
-        assert_eq!(daemon.call("b", Verb::Offline).await, Outcome::done(), "others do not wait for it");
+        assert_eq!(daemon.call("b", Verb::Offline).await, Outcome::done(), "other resources are not blocked");
         assert_eq!(failure(&daemon.answer(hangs).await), Some(Failure::TimedOut));
         assert_eq!(daemon.answer(after).await, Outcome::done());
         assert!(script.log().contains("-online"), "{}", script.log());
@@ -67,10 +67,10 @@ fn who_wants_an_end_does_not_wait_for_a_look() {
     script.hang.lock().unwrap().push(Verb::IsAlive);
     with_monitor(registry(&script), async |mut daemon| {
         daemon.open("a", "scripted", Checks::default()).await;
-        let look = daemon.ask("a", Verb::IsAlive, LONG).await;
+        let check = daemon.ask("a", Verb::IsAlive, LONG).await;
         script.began(Verb::IsAlive).await;
         assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
-        assert_eq!(failure(&daemon.answer(look).await), Some(Failure::Cancelled));
+        assert_eq!(failure(&daemon.answer(check).await), Some(Failure::Cancelled));
         assert_eq!(script.log(), "+is-alive -is-alive +offline -offline");
     });
 }
@@ -85,8 +85,8 @@ fn terminate_waits_for_nobody_and_forgets_what_waits() {
         script.began(Verb::Offline).await;
         let start = daemon.ask("a", Verb::Online, LONG).await;
         assert_eq!(daemon.call("a", Verb::Terminate).await, Outcome::done());
-        for overtaken in [stop, start] {
-            assert_eq!(failure(&daemon.answer(overtaken).await), Some(Failure::Cancelled));
+        for superseded in [stop, start] {
+            assert_eq!(failure(&daemon.answer(superseded).await), Some(Failure::Cancelled));
         }
         assert_eq!(script.log(), "+offline -offline +terminate -terminate");
     });
@@ -116,6 +116,6 @@ fn a_monitor_answers_a_ping_whatever_hangs() {
         daemon.open("a", "scripted", Checks::default()).await;
         daemon.ask("a", Verb::Online, LONG).await;
         daemon.say(&ToMonitor::Ping { nonce: 7 }).await;
-        daemon.hear(|said| (*said == FromMonitor::Pong { nonce: 7 }).then_some(())).await;
+        daemon.hear(|message| (*message == FromMonitor::Pong { nonce: 7 }).then_some(())).await;
     });
 }

@@ -1,4 +1,4 @@
-//! The daemon's side of the conversation.
+//! The daemon's side of the monitor protocol, for tests.
 
 use crate::types::Registry;
 use model::desired::Value;
@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-/// Generous: whatever a test waits for comes within it, or never.
+/// Generous, so that only a condition that never becomes true times out.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A monitor, and what is said to it.
+/// A connection to a monitor.
 pub(super) struct Client {
     socket: UnixStream,
     decoder: Decoder,
@@ -24,12 +24,12 @@ pub(super) struct Client {
 
 /// Runs a test against a monitor with these types.
 pub(super) fn with_monitor<F: Future<Output = ()>>(types: Registry, test: impl FnOnce(Client) -> F) {
-    let folder = tempfile::tempdir().unwrap();
-    let place = Place { node: "n1".to_owned(), run_dir: folder.path().to_owned(), cgroup: None };
+    let dir = tempfile::tempdir().unwrap();
+    let place = Place { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
     with_monitor_at(place, types, test);
 }
 
-/// The same, at a place that outlives it: so that another monitor can come after it.
+/// Like [`with_monitor`], with a runtime directory that outlives the monitor, so that a successor can use it.
 pub(super) fn with_monitor_at<F: Future<Output = ()>>(
     place: Place,
     types: Registry,
@@ -43,7 +43,7 @@ pub(super) fn with_monitor_at<F: Future<Output = ()>>(
     });
 }
 
-/// Runs a test against a monitor that is a process of its own, at the other end of this socket.
+/// Runs a test against a separate monitor process at the other end of this socket.
 pub(super) fn with_process<F: Future<Output = ()>>(
     place: Place,
     socket: std::os::unix::net::UnixStream,
@@ -59,11 +59,11 @@ pub(super) fn with_process<F: Future<Output = ()>>(
 async fn talk<F: Future<Output = ()>>(socket: UnixStream, place: Place, test: impl FnOnce(Client) -> F) {
     let mut client = Client { socket, decoder: Decoder::default(), heard: vec![], next_call: 0 };
     client.say(&ToMonitor::Hello { hello: Hello::ours("test"), place }).await;
-    client.hear(|said| matches!(said, FromMonitor::Hello { .. }).then_some(())).await;
+    client.hear(|received| matches!(received, FromMonitor::Hello { .. }).then_some(())).await;
     test(client).await;
 }
 
-/// The resource of this name, in a group of that name.
+/// The ID of the named resource in group `g`.
 pub(super) fn id(name: &str) -> ResourceId {
     ResourceId { group: "g".parse().unwrap(), resource: name.parse().unwrap() }
 }
@@ -73,16 +73,16 @@ impl Client {
         self.socket.write_all(&encode(message).unwrap()).await.unwrap();
     }
 
-    /// The first message that is meant, said since or before; the others are kept.
-    pub(super) async fn hear<T>(&mut self, meant: impl Fn(&FromMonitor) -> Option<T>) -> T {
+    /// Waits for the first matching message, which may already have arrived. Other messages stay buffered.
+    pub(super) async fn hear<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> T {
         tokio::time::timeout(PATIENCE, async {
             loop {
-                if let Some(at) = self.heard.iter().position(|said| meant(said).is_some()) {
-                    return meant(&self.heard.remove(at)).unwrap();
+                if let Some(at) = self.heard.iter().position(|received| select(received).is_some()) {
+                    return select(&self.heard.remove(at)).unwrap();
                 }
                 let mut buffer = [0; 4096];
                 let count = self.socket.read(&mut buffer).await.unwrap();
-                assert_ne!(count, 0, "the monitor has ended");
+                assert_ne!(count, 0, "the monitor has exited");
                 self.decoder.feed(&buffer[..count]);
                 while let Some(message) = self.decoder.take().unwrap() {
                     self.heard.push(message);
@@ -90,7 +90,7 @@ impl Client {
             }
         })
         .await
-        .expect("the monitor says it")
+        .expect("the monitor sends the expected message")
     }
 
     pub(super) async fn open(&mut self, name: &str, kind: &str, checks: Checks) {
@@ -110,7 +110,7 @@ impl Client {
         self.say(&ToMonitor::Open { instance }).await;
     }
 
-    /// Asks, and does not wait.
+    /// Sends a call without waiting for the response, and returns its ID.
     pub(super) async fn ask(&mut self, name: &str, verb: Verb, deadline: Duration) -> u64 {
         self.next_call += 1;
         let (call, id) = (self.next_call, id(name));
@@ -120,7 +120,7 @@ impl Client {
     }
 
     pub(super) async fn answer(&mut self, wanted: u64) -> Outcome {
-        self.hear(|said| match said {
+        self.hear(|received| match received {
             FromMonitor::Answer { call, outcome, .. } if *call == wanted => Some(outcome.clone()),
             _ => None,
         })
@@ -134,7 +134,7 @@ impl Client {
 
     pub(super) async fn change(&mut self, name: &str) -> Outcome {
         let wanted = id(name);
-        self.hear(|said| match said {
+        self.hear(|received| match received {
             FromMonitor::Changed { id, outcome, .. } if *id == wanted => Some(outcome.clone()),
             _ => None,
         })

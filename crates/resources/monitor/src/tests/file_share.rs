@@ -1,6 +1,6 @@
-//! Real shares of real servers, used by real clients.
+//! `file-share`, tested with real servers and real clients.
 //!
-//! What is missing is skipped by name; on Debian all of it is in
+//! A test is skipped if a program is missing. On Debian, install all of them with
 //! `apt-get install --no-install-recommends nfs-ganesha nfs-ganesha-vfs libnfs-utils samba smbclient`.
 
 // needs-packages: nfs-ganesha, nfs-ganesha-vfs, libnfs-utils, samba, smbclient
@@ -20,7 +20,7 @@ use std::process::{Command, Stdio};
 const NFS: [&str; 3] = ["/usr/bin/ganesha.nfsd", "/usr/bin/nfs-ls", "/usr/bin/nfs-cp"];
 const SMB: [&str; 3] = ["/usr/sbin/smbd", "/usr/bin/smbpasswd", "/usr/bin/smbclient"];
 
-/// A folder to share, with a file in it, and a port.
+/// A directory to share, with one file in it, and a port.
 struct Fixture {
     folder: tempfile::TempDir,
     path: PathBuf,
@@ -30,7 +30,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// None where a program is missing.
+    /// `None` if a program is missing or the test is not running as root.
     fn new(test: &str, protocol: &'static str) -> Option<Self> {
         let programs = if protocol == "nfs" { NFS } else { SMB };
         if let Some(missing) = programs.into_iter().find(|path| !Path::new(path).exists()) {
@@ -41,19 +41,19 @@ impl Fixture {
             eprintln!("SKIPPED file_share::{test}: needs root");
             return None;
         }
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("my projects");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("my projects");
         fs::create_dir(&path).unwrap();
         fs::write(path.join("greeting"), "hello\n").unwrap();
-        for (path, mode) in [(folder.path(), 0o755), (&path, 0o777)] {
+        for (path, mode) in [(dir.path(), 0o755), (&path, 0o777)] {
             fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
         }
         let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let name = format!("{test}-{}", std::process::id());
-        Some(Self { folder, path, listen, protocol, name })
+        Some(Self { folder: dir, path, listen, protocol, name })
     }
 
-    /// A monitor of the node of this name.
+    /// Runs a test against a monitor of the named node.
     fn monitor<F: Future<Output = ()>>(&self, node: &str, test: impl FnOnce(Client) -> F) {
         let place = Place { node: node.to_owned(), run_dir: self.folder.path().join(node), cgroup: None };
         with_monitor_at(place, Registry::of_this_machine(), test);
@@ -88,22 +88,22 @@ impl Fixture {
         fs::read_to_string(file).unwrap().split(' ').next().unwrap().parse().unwrap()
     }
 
-    /// What a client of NFS sees of this file; nothing, if it may not.
+    /// Runs an NFS client program on this file and returns its output; `None` if it fails.
     fn nfs(&self, program: &str, before: &[&str], file: &str) -> Option<String> {
         let port = self.listen.port();
         let file = if file.is_empty() { String::new() } else { format!("/{file}") };
         let url = format!("nfs://127.0.0.1/projects{file}?version=4&nfsport={port}");
-        let said = Command::new(program).args(before).arg(url).stdin(Stdio::null()).output().unwrap();
-        said.status.success().then(|| String::from_utf8(said.stdout).unwrap())
+        let output = Command::new(program).args(before).arg(url).stdin(Stdio::null()).output().unwrap();
+        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
     }
 
-    /// What smbd answers to a client's commands.
+    /// Runs commands in `smbclient` and returns its output.
     fn smb(&self, user: &str, commands: &str) -> String {
         let port = self.listen.port().to_string();
         let mut client = Command::new("/usr/bin/smbclient");
         client.args(["-s", "/dev/null", "-p", &port, "-U", user, "//127.0.0.1/projects", "-c", commands]);
-        let said = client.current_dir(self.folder.path()).stdin(Stdio::null()).output().unwrap();
-        String::from_utf8(said.stdout).unwrap() + &String::from_utf8(said.stderr).unwrap()
+        let output = client.current_dir(self.folder.path()).stdin(Stdio::null()).output().unwrap();
+        String::from_utf8(output.stdout).unwrap() + &String::from_utf8(output.stderr).unwrap()
     }
 
     fn give_password(&self) {
@@ -115,13 +115,13 @@ impl Fixture {
 }
 
 impl Drop for Fixture {
-    /// A test that failed leaves nothing behind either. What has ended has no file any more.
+    /// Kills any server left by a failed test. A server that was stopped has no PID file.
     fn drop(&mut self) {
         for node in ["n1", "n2"] {
             let file = self.folder.path().join(node).join("file-share").join(id(&self.name).file_name());
-            let said = fs::read_to_string(file).unwrap_or_default();
-            let mut words = said.split(' ').map(str::parse::<u64>);
-            let (Some(Ok(pid)), Some(Ok(started))) = (words.next(), words.next()) else { continue };
+            let output = fs::read_to_string(file).unwrap_or_default();
+            let mut fields = output.split(' ').map(str::parse::<u64>);
+            let (Some(Ok(pid)), Some(Ok(started))) = (fields.next(), fields.next()) else { continue };
             let server = i32::try_from(pid).ok().and_then(::process::Identity::from_pid);
             if let Some(server) = server.filter(|server| server.started == started) {
                 let group = rustix::process::Pid::from_raw(server.pid).unwrap();
@@ -145,7 +145,7 @@ fn check_life(fixture: &Fixture) {
         fixture.open(&mut daemon, &[]).await;
         assert_eq!(daemon.call(name, Verb::Validate).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
-        assert!(!fixture.state().exists(), "a look changes nothing");
+        assert!(!fixture.state().exists(), "a probe has no side effects");
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
         for _ in 0..2 {
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
@@ -167,7 +167,7 @@ fn check_life(fixture: &Fixture) {
     assert_eq!(mode, 0o700, "{mode:o}");
 }
 
-/// Takes it offline on one node and online on the next, on the same disk.
+/// Takes the share offline on one node and brings it online on another, using the same disk.
 fn check_move(fixture: &Fixture) {
     let name = fixture.name.as_str();
     fixture.monitor("n1", async |mut daemon| {
@@ -190,13 +190,13 @@ fn a_folder_is_exported_over_nfs_for_its_whole_life() {
     assert!(fixture.nfs("/usr/bin/nfs-ls", &[], "").is_some_and(|list| list.contains("greeting")));
     assert_eq!(fixture.nfs("/usr/bin/nfs-cat", &[], "greeting").as_deref(), Some("hello\n"));
     let local = fixture.path.join("greeting");
-    fixture.nfs("/usr/bin/nfs-cp", &[local.to_str().unwrap()], "copy").expect("it is written");
+    fixture.nfs("/usr/bin/nfs-cp", &[local.to_str().unwrap()], "copy").expect("the write succeeds");
     let written = fs::metadata(fixture.path.join("copy")).unwrap();
     assert_eq!((written.len(), std::os::unix::fs::MetadataExt::uid(&written)), (6, 65_534), "root is nobody");
     check_move(&fixture);
-    assert!(fixture.state().join("v4recov").is_dir(), "what clients hold lies with the data");
-    // A client that had something may come back for it; until then nobody else opens anything. These clients
-    // have no patience: to look is all that they can.
+    assert!(fixture.state().join("v4recov").is_dir(), "client recovery state is stored with the data");
+    // During the grace period clients may reclaim their state, and nobody else can open a file. These clients do not
+    // retry, so they can only list the directory.
     assert!(fixture.nfs("/usr/bin/nfs-ls", &[], "").is_some_and(|list| list.contains("copy")));
     assert!(fixture.nfs("/usr/bin/nfs-cat", &[], "copy").is_none(), "the grace period is on");
     fixture.monitor("n2", async |mut daemon| {
@@ -229,16 +229,16 @@ fn list(texts: &[&str]) -> Value {
 fn a_folder_is_exported_over_smb_for_its_whole_life_to_those_with_a_password() {
     let Some(fixture) = Fixture::new("smb", "smb") else { return };
     check_life(&fixture);
-    for stranger in ["nobody%secret", "%", "root%"] {
-        let said = fixture.smb(stranger, "ls");
-        assert!(said.contains("NT_STATUS_"), "{stranger}: {said}");
+    for credentials in ["nobody%secret", "%", "root%"] {
+        let output = fixture.smb(credentials, "ls");
+        assert!(output.contains("NT_STATUS_"), "{credentials}: {output}");
     }
     fixture.give_password();
-    let said = fixture.smb("nobody%secret", "put \"my projects/greeting\" copy; ls");
-    assert!(said.contains("greeting") && said.contains("copy"), "{said}");
+    let output = fixture.smb("nobody%secret", "put \"my projects/greeting\" copy; ls");
+    assert!(output.contains("greeting") && output.contains("copy"), "{output}");
     assert_eq!(fs::read_to_string(fixture.path.join("copy")).unwrap(), "hello\n");
     check_move(&fixture);
-    // The password came along.
+    // The password moved with the share.
     assert!(fixture.smb("nobody%secret", "ls").contains("greeting"));
     assert!(fixture.smb("nobody%wrong", "ls").contains("NT_STATUS_LOGON_FAILURE"));
     fixture.monitor("n2", async |mut daemon| {
@@ -249,8 +249,8 @@ fn a_folder_is_exported_over_smb_for_its_whole_life_to_those_with_a_password() {
             fixture.open(&mut daemon, &[(changed, value)]).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
             assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
-            let said = fixture.smb("nobody%secret", "del copy");
-            assert_eq!(said.contains("NT_STATUS_"), changed == "read_only", "{said}");
+            let output = fixture.smb("nobody%secret", "del copy");
+            assert_eq!(output.contains("NT_STATUS_"), changed == "read_only", "{output}");
         }
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
     });
@@ -263,7 +263,7 @@ fn what_cannot_be_exported_is_said_with_the_next_step() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let inside = fixture.path.join("state");
         let cases = [
-            (("path", text("/no/such/folder")), Failure::Arguments, "is no folder on this node"),
+            (("path", text("/no/such/folder")), Failure::Arguments, "is not a directory on this node"),
             (("path", text("/sys")), Failure::Arguments, "set `state_directory`"),
             (("path", text("/")), Failure::NotConfigured, "`path`"),
             (("path", text("/srv/%u")), Failure::NotConfigured, "`%`"),
@@ -271,11 +271,11 @@ fn what_cannot_be_exported_is_said_with_the_next_step() {
             (
                 ("state_directory", text(inside.to_str().unwrap())),
                 Failure::Arguments,
-                "clients could change it",
+                "clients could modify it",
             ),
             (("share", text("homes")), Failure::NotConfigured, "`share`"),
             (("share", text("a b]")), Failure::NotConfigured, "`share`"),
-            (("clients", list(&[])), Failure::NotConfigured, "everybody"),
+            (("clients", list(&[])), Failure::NotConfigured, "all clients"),
             (("clients", list(&["shop.example.org"])), Failure::NotConfigured, "`shop.example.org`"),
             (("clients", list(&["10.0.0.0/33"])), Failure::NotConfigured, "`10.0.0.0/33`"),
             (("clients", list(&["x/24"])), Failure::NotConfigured, "`x/24`"),
@@ -283,12 +283,12 @@ fn what_cannot_be_exported_is_said_with_the_next_step() {
             (("listen", text("2049")), Failure::NotConfigured, "`listen`"),
             (("listen", text(&taken.local_addr().unwrap().to_string())), Failure::Generic, "`ss -ltnp"),
             (("listen", text("192.0.2.1:2049")), Failure::Generic, "`ip-address` resource"),
-            // The folder that is there already is open to others.
+            // The state directory already exists and is accessible to other users.
             (("share", text("projects")), Failure::Generic, ".steadfast-shares"),
         ];
         let name = fixture.name.as_str();
         fixture.monitor("n1", async |mut daemon| {
-            for (wrong, failure, words) in cases {
+            for (wrong, failure, expected_text) in cases {
                 if wrong.0 == "share" && wrong.1 == text("projects") {
                     let open = fs::Permissions::from_mode(0o755);
                     fs::create_dir_all(fixture.state()).unwrap();
@@ -297,7 +297,7 @@ fn what_cannot_be_exported_is_said_with_the_next_step() {
                 fixture.open(&mut daemon, std::slice::from_ref(&wrong)).await;
                 let outcome = daemon.call(name, Verb::Online).await;
                 assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{wrong:?}: {outcome}");
-                assert!(outcome.text.contains(words), "{outcome}");
+                assert!(outcome.text.contains(expected_text), "{outcome}");
                 if failure != Failure::NotConfigured {
                     assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
                 }

@@ -1,4 +1,4 @@
-//! Checks of something else: it comes, it goes, it hangs, it answers nonsense.
+//! `health-check`, with targets that work, fail, hang or send invalid responses.
 
 use super::client::{Client, id, with_monitor};
 use crate::types::Registry;
@@ -20,16 +20,16 @@ fn text(text: impl Into<String>) -> Value {
     Value::Text(text.into())
 }
 
-fn command(words: &[&str]) -> (&'static str, Value) {
-    ("command", Value::List(words.iter().map(|word| (*word).to_owned()).collect()))
+fn command(argv: &[&str]) -> (&'static str, Value) {
+    ("command", Value::List(argv.iter().map(|word| (*word).to_owned()).collect()))
 }
 
 async fn online(daemon: &mut Client, deadline: Duration) -> Outcome {
-    let asked = daemon.ask("a", Verb::Online, deadline).await;
-    daemon.answer(asked).await
+    let call = daemon.ask("a", Verb::Online, deadline).await;
+    daemon.answer(call).await
 }
 
-/// A server that answers every connection with this, and hangs if it is nothing.
+/// Starts a server that sends this response on every connection, or hangs if the response is empty.
 async fn server(answer: &'static [u8]) -> String {
     server_at("127.0.0.1:0", answer).await
 }
@@ -55,16 +55,16 @@ async fn server_at(address: &str, answer: &'static [u8]) -> String {
 fn what_answers_is_online_and_is_remembered() {
     with_monitor(Registry::of_this_machine(), async |mut daemon| {
         let good = server(b"HTTP/1.1 302 Found\r\n\r\n").await;
-        for what in [
+        for target in [
             ("url", text(format!("http://{good}/x?y"))),
             ("tcp", text(good)),
             command(&["/bin/sh", "-c", "exit 0"]),
         ] {
-            daemon.open_with("a", "health-check", [what], NEVER).await;
+            daemon.open_with("a", "health-check", [target], NEVER).await;
             assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::not_running());
             assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
-            for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-                assert_eq!(daemon.call("a", look).await, Outcome::running());
+            for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+                assert_eq!(daemon.call("a", verb).await, Outcome::running());
             }
             assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
         }
@@ -80,12 +80,12 @@ fn addresses_of_ipv6_and_names_are_checked_as_well() {
         }
         let good = server_at("[::1]:0", b"HTTP/1.1 200 OK\r\n\r\n").await;
         let local = server(b"HTTP/1.1 200 OK\r\n\r\n").await.replace("127.0.0.1", "localhost");
-        for what in [
+        for target in [
             ("url", text(format!("http://{good}/"))),
             ("tcp", text(good)),
             ("url", text(format!("http://{local}/"))),
         ] {
-            daemon.open_with("a", "health-check", [what], NEVER).await;
+            daemon.open_with("a", "health-check", [target], NEVER).await;
             assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
             assert_eq!(daemon.call("a", Verb::IsAlive).await, Outcome::running());
             assert_eq!(daemon.call("a", Verb::Offline).await, Outcome::done());
@@ -98,21 +98,21 @@ fn what_does_not_answer_as_it_should_is_no_online_and_says_why() {
     with_monitor(Registry::of_this_machine(), async |mut daemon| {
         let (error, nonsense) = (server(b"HTTP/1.1 503 No\r\n\r\n").await, server(b"SSH-2.0-x\r\n").await);
         let (endless, hangs) = (server(&[b'x'; 4096]).await, server(b"").await);
-        for (what, words) in [
-            (("url", text(format!("http://{error}"))), "answered with status 503"),
+        for (target, expected) in [
+            (("url", text(format!("http://{error}"))), "returned status 503"),
             (("url", text(format!("http://{nonsense}"))), "is not HTTP"),
             (("url", text(format!("http://{endless}"))), "is not HTTP"),
-            (("url", text(format!("http://{hangs}"))), "no answer within"),
+            (("url", text(format!("http://{hangs}"))), "no response within"),
             (("url", text("http://127.0.0.1:1/")), "cannot connect"),
             (("tcp", text("127.0.0.1:1")), "cannot connect"),
-            (command(&["/bin/sh", "-c", "echo bad; exit 7"]), "ended with code 7"),
-            (command(&["/bin/sleep", "1000"]), "no answer within"),
+            (command(&["/bin/sh", "-c", "echo bad; exit 7"]), "exited with code 7"),
+            (command(&["/bin/sleep", "1000"]), "no response within"),
             (command(&["/no/such"]), "cannot run /no/such"),
         ] {
             let quick = ("timeout", text("100ms"));
-            daemon.open_with("a", "health-check", [what, quick], NEVER).await;
+            daemon.open_with("a", "health-check", [target, quick], NEVER).await;
             let outcome = online(&mut daemon, Duration::from_millis(600)).await;
-            assert!(outcome.text.contains(words), "{words}: {outcome}");
+            assert!(outcome.text.contains(expected), "{expected}: {outcome}");
             assert_eq!(daemon.call("a", Verb::Probe).await, Outcome::not_running());
         }
     });
@@ -127,7 +127,7 @@ fn what_is_not_exactly_one_question_is_not_configured() {
         assert_eq!(outcome.verdict, Verdict::Failed { failure: Failure::NotConfigured });
         let none = [("tcp", text("10.0.0.1:80")), ("failures", Value::Number(0))];
         daemon.open_with("a", "health-check", none, NEVER).await;
-        assert!(daemon.call("a", Verb::Validate).await.text.contains("`failures` is to be at least 1"));
+        assert!(daemon.call("a", Verb::Validate).await.text.contains("`failures` must be at least 1"));
         for wrong in
             [("url", text("https://a")), ("url", text("a")), ("tcp", text("a:80")), command(&["true"])]
         {
@@ -141,29 +141,29 @@ fn what_is_not_exactly_one_question_is_not_configured() {
 #[test]
 fn so_many_failures_in_a_row_are_told_and_that_it_works_again_too() {
     with_monitor(Registry::of_this_machine(), async |mut daemon| {
-        let folder = tempfile::tempdir().unwrap();
-        let (flag, count) = (folder.path().join("good"), folder.path().join("count"));
+        let dir = tempfile::tempdir().unwrap();
+        let (flag, count) = (dir.path().join("good"), dir.path().join("count"));
         std::fs::write(&flag, "").unwrap();
         let script = format!("echo x >> '{}'; test -e '{}'", count.display(), flag.display());
-        let what = [
+        let target = [
             command(&["/bin/sh", "-c", &script]),
             ("interval", text("50ms")),
             ("failures", Value::Number(3)),
         ];
-        let looks = Checks { looks_alive_ms: 50, ..NEVER };
-        daemon.open_with("a", "health-check", what, looks).await;
+        let checks = Checks { looks_alive_ms: 50, ..NEVER };
+        daemon.open_with("a", "health-check", target, checks).await;
         assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
         daemon.say(&ToMonitor::Watch { id: id("a"), on: true }).await;
         std::fs::remove_file(&flag).unwrap();
         std::fs::write(&count, "").unwrap();
-        let told = daemon
-            .hear(|said| match said {
+        let change = daemon
+            .hear(|message| match message {
                 FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
                 _ => None,
             })
             .await;
-        assert!(told.0.text.contains("code 1, 3 times in a row"), "{told:?}");
-        assert!(matches!(told.1, NoticedBy::Event | NoticedBy::LooksAlive));
+        assert!(change.0.text.contains("code 1 (3 times in a row)"), "{change:?}");
+        assert!(matches!(change.1, NoticedBy::Event | NoticedBy::LooksAlive));
         assert!(std::fs::read_to_string(&count).unwrap().lines().count() >= 3);
         std::fs::write(&flag, "").unwrap();
         assert_eq!(daemon.change("a").await, Outcome::running());

@@ -1,4 +1,4 @@
-//! Looks: at intervals while a resource is watched, and what changes is told once.
+//! Health checks run periodically while a resource is watched, and each change is reported once.
 
 use super::client::{id, with_monitor};
 use super::scripted::{Script, registry};
@@ -33,14 +33,14 @@ fn one_look_without_an_answer_is_repeated_and_two_in_a_row_are_a_failure() {
         script.hang.lock().unwrap().push(Verb::LooksAlive);
         daemon.open("a", "scripted", checks).await;
         daemon.say(&ToMonitor::Watch { id: id("a"), on: true }).await;
-        let told = daemon.change("a").await;
-        assert_eq!(told.verdict, Verdict::Failed { failure: Failure::TimedOut }, "{told}");
+        let change = daemon.change("a").await;
+        assert_eq!(change.verdict, Verdict::Failed { failure: Failure::TimedOut }, "{change}");
         assert!(
             script.log().starts_with("+looks-alive -looks-alive +looks-alive -looks-alive"),
             "{}",
             script.log()
         );
-        // A single one, between two that are answered, is not told.
+        // A single timeout between two completed checks is not reported.
         script.hang.lock().unwrap().clear();
         assert_eq!(daemon.change("a").await, Outcome::running());
         script.log.lock().unwrap().clear();
@@ -62,13 +62,13 @@ fn the_kernel_s_word_needs_no_look() {
         assert_eq!(daemon.call("a", Verb::Online).await, Outcome::done());
         script.changed.notify_one();
         let noticed_by = daemon
-            .hear(|said| match said {
+            .hear(|message| match message {
                 FromMonitor::Changed { noticed_by, .. } => Some(*noticed_by),
                 _ => None,
             })
             .await;
         assert_eq!(noticed_by, NoticedBy::Event);
-        assert_eq!(script.log(), "+online -online", "nobody looked");
+        assert_eq!(script.log(), "+online -online", "no check ran");
     });
 }
 

@@ -1,4 +1,4 @@
-//! Names in the zones of a real BIND.
+//! `network-name`, tested against a real BIND.
 
 // needs-packages: bind9, bind9-dnsutils
 
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 const NAME: &str = "name";
 
-/// A server of its own, with two zones and the keys `ha` (which may change three names) and `weak` (none).
+/// A private DNS server with one zone and the keys `ha` (may update three names) and `weak` (may update none).
 struct Bind {
     folder: tempfile::TempDir,
     address: SocketAddr,
@@ -32,28 +32,28 @@ impl Drop for Bind {
     }
 }
 
-/// The library that shows a program another time; Debian keeps it in the folder of the architecture.
+/// The path of libfaketime, which Debian installs in the multiarch directory.
 fn faketime() -> Option<PathBuf> {
-    let folders = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
-    folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")).find(|file| file.exists())
+    let dirs = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
+    dirs.map(|dir| dir.join("faketime/libfaketimeMT.so.1")).find(|file| file.exists())
 }
 
 impl Bind {
-    /// None where there is no BIND.
+    /// `None` if BIND is not installed.
     fn start(test: &str) -> Option<Self> {
         let programs = ["/usr/sbin/named", "/usr/bin/dig", "/usr/bin/nsupdate", "/usr/sbin/tsig-keygen"];
         if let Some(missing) = programs.into_iter().find(|path| !Path::new(path).exists()) {
             eprintln!("SKIPPED {test}: no {missing}; on Debian: bind9, bind9-dnsutils");
             return None;
         }
-        let folder = tempfile::tempdir().unwrap();
-        // A port that is free in both of its protocols.
+        let dir = tempfile::tempdir().unwrap();
+        // Find a port that is free for both TCP and UDP.
         let free = || {
             let address = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?;
             UdpSocket::bind(address).is_ok().then_some(address)
         };
         let address = std::iter::repeat_with(free).flatten().next().unwrap();
-        let at = |name: &str| folder.path().join(name);
+        let at = |name: &str| dir.path().join(name);
         for (key, algorithm) in [("ha", "hmac-sha256"), ("weak", "hmac-sha512"), ("stranger", "hmac-sha256")]
         {
             let made = Command::new("/usr/sbin/tsig-keygen").args(["-a", algorithm, key]).output().unwrap();
@@ -74,14 +74,14 @@ impl Bind {
              zone \"example.test\" {{ type primary; file \"zone\"; update-policy {{
                grant ha name db.example.test ANY; grant ha name old.example.test ANY;
                grant ha name alias.example.test ANY; }}; }};",
-            folder.path().display(),
+            dir.path().display(),
             address.port(),
         );
         fs::write(at("named.conf"), config).unwrap();
         let mut command = Command::new("/usr/sbin/named");
         command.arg("-g").arg("-c").arg(at("named.conf")).stdin(Stdio::null());
         command.stdout(Stdio::null()).stderr(fs::File::create(at("log")).unwrap());
-        let bind = Self { named: command.spawn().unwrap(), folder, address };
+        let bind = Self { named: command.spawn().unwrap(), folder: dir, address };
         let until = Instant::now() + PATIENCE;
         while bind.dig("ns.example.test", "A").is_empty() {
             assert!(Instant::now() < until, "{}", fs::read_to_string(bind.path("log")).unwrap());
@@ -94,18 +94,18 @@ impl Bind {
         self.folder.path().join(name)
     }
 
-    /// What another client sees.
+    /// Queries the server as an independent client.
     fn dig(&self, name: &str, rtype: &str) -> String {
         let port = self.address.port().to_string();
         let args = ["@127.0.0.1", "-p", &port, "+norec", "+short", "+tries=1", "+time=1", name, rtype];
-        let said = Command::new("/usr/bin/dig").args(args).output().unwrap();
-        let lines = String::from_utf8(said.stdout).unwrap();
+        let output = Command::new("/usr/bin/dig").args(args).output().unwrap();
+        let lines = String::from_utf8(output.stdout).unwrap();
         let mut lines: Vec<&str> = lines.lines().filter(|line| !line.starts_with(';')).collect();
         lines.sort_unstable();
         lines.join(" ")
     }
 
-    /// What an administrator changes by hand.
+    /// Applies a manual update, as an administrator would.
     fn change(&self, update: &str) {
         let file = self.path("update");
         let server = format!("server 127.0.0.1 {}\n{update}\nsend\n", self.address.port());
@@ -115,21 +115,21 @@ impl Bind {
         assert!(done.status.success(), "{done:?}");
     }
 
-    /// A monitor of the node of this name.
+    /// Runs a test against a monitor of the named node.
     fn monitor<F: Future<Output = ()>>(&self, node: &str, test: impl FnOnce(Client) -> F) {
         let place = Place { node: node.to_owned(), run_dir: self.path(node), cgroup: None };
         with_monitor_at(place, Registry::of_this_machine(), test);
     }
 
     async fn open(&self, daemon: &mut Client, changed: &[(&str, &str)]) {
-        let usual = [
+        let defaults = [
             ("host_name", "db.example.test".to_owned()),
             ("address", "127.0.0.1".to_owned()),
             ("server", self.address.to_string()),
             ("key_file", self.path("ha").display().to_string()),
         ];
-        let usual = usual.map(|(name, value)| (name.to_owned(), Value::Text(value)));
-        let mut parameters = std::collections::BTreeMap::from(usual);
+        let defaults = defaults.map(|(name, value)| (name.to_owned(), Value::Text(value)));
+        let mut parameters = std::collections::BTreeMap::from(defaults);
         for (name, value) in changed {
             parameters.insert((*name).to_owned(), Value::Text((*value).to_owned()));
         }
@@ -146,9 +146,9 @@ impl Bind {
 }
 
 #[track_caller]
-fn check_failed(outcome: &Outcome, failure: Failure, says: &[&str]) {
+fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
     assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
-    assert!(says.iter().all(|part| outcome.text.contains(part)), "{says:?} in: {}", outcome.text);
+    assert!(expected.iter().all(|part| outcome.text.contains(part)), "{expected:?} in: {}", outcome.text);
 }
 
 #[test]
@@ -166,12 +166,12 @@ fn a_name_is_published_found_again_and_kept_when_it_goes_offline() {
             }
         });
         assert_eq!(bind.dig("db.example.test", rtype), address);
-        // A successor of the monitor finds it; another node does not take what DNS says for its own.
+        // A restarted monitor finds the name. Another node does not treat the DNS record as its own.
         for (node, found) in [("n1", Outcome::running()), ("n2", Outcome::not_running())] {
             bind.monitor(node, async |mut daemon| {
                 bind.open(&mut daemon, &with).await;
-                for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-                    assert_eq!(daemon.call(NAME, look).await, found, "{node} {look}");
+                for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+                    assert_eq!(daemon.call(NAME, verb).await, found, "{node} {verb}");
                 }
                 assert_eq!(daemon.call(NAME, Verb::Offline).await, Outcome::done());
                 assert_eq!(daemon.call(NAME, Verb::Probe).await, Outcome::not_running());
@@ -191,9 +191,9 @@ fn all_addresses_of_its_kind_are_replaced_and_a_change_by_hand_is_a_failure() {
         assert_eq!(
             bind.dig("old.example.test", "AAAA"),
             "2001:db8::1",
-            "the other kind is another resource's"
+            "the other address family belongs to another resource"
         );
-        for (change, says) in [
+        for (change, expected) in [
             ("update add old.example.test 60 A 192.0.2.9", "points to 127.0.0.1, 192.0.2.9"),
             ("update delete old.example.test A", "has no address"),
         ] {
@@ -202,7 +202,7 @@ fn all_addresses_of_its_kind_are_replaced_and_a_change_by_hand_is_a_failure() {
             check_failed(
                 &daemon.call(NAME, Verb::IsAlive).await,
                 Failure::Generic,
-                &[says, "127.0.0.1 alone"],
+                &[expected, "expected only 127.0.0.1"],
             );
             assert_eq!(daemon.call(NAME, Verb::Online).await, Outcome::done());
             assert_eq!(daemon.call(NAME, Verb::IsAlive).await, Outcome::running());
@@ -216,26 +216,26 @@ fn a_server_that_is_silent_fails_an_update_and_no_look() {
     bind.named.kill().unwrap();
     bind.named.wait().unwrap();
     let online = async |daemon: &mut Client| {
-        let asked = daemon.ask(NAME, Verb::Online, Duration::from_secs(3)).await;
-        daemon.answer(asked).await
+        let call = daemon.ask(NAME, Verb::Online, Duration::from_secs(3)).await;
+        daemon.answer(call).await
     };
     bind.monitor("n1", async |mut daemon| {
         bind.open(&mut daemon, &[]).await;
-        check_failed(&online(&mut daemon).await, Failure::Generic, &["does not answer", "dig @127.0.0.1 -p"]);
+        check_failed(&online(&mut daemon).await, Failure::Generic, &["did not respond", "dig @127.0.0.1 -p"]);
         assert_eq!(daemon.call(NAME, Verb::Probe).await, Outcome::not_running());
-        // As after an update that was answered.
+        // Create the state file that a successful update leaves.
         let file = bind.path("n1/network-name").join(id(NAME).file_name());
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, "").unwrap();
         let outcome = daemon.call(NAME, Verb::IsAlive).await;
-        assert!(outcome.is_good() && outcome.text.contains("is not known"), "{outcome}");
+        assert!(outcome.is_good() && outcome.text.contains("cannot verify the DNS record"), "{outcome}");
         bind.open(&mut daemon, &[("address", "192.0.2.7")]).await;
         let outcome = daemon.call(NAME, Verb::Probe).await;
         assert_eq!(outcome.verdict, Verdict::NotRunning, "{outcome}");
-        // Nothing answers, and nothing refuses either.
+        // A server that neither responds nor refuses the connection.
         let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
         bind.open(&mut daemon, &[("server", &silent.local_addr().unwrap().to_string())]).await;
-        check_failed(&online(&mut daemon).await, Failure::Generic, &["nothing came back"]);
+        check_failed(&online(&mut daemon).await, Failure::Generic, &["timed out"]);
     });
 }
 
@@ -255,19 +255,19 @@ fn each_refusal_is_told_with_the_next_step() {
             Failure::Generic,
             &["does not know the key `stranger`", "rndc reconfig"],
         ),
-        (&[("key_file", &other)], Failure::Generic, &["has another secret for the key `ha`"]),
+        (&[("key_file", &other)], Failure::Generic, &["has a different secret for the key `ha`"]),
         (&[("key_file", &open)], Failure::Arguments, &["`key_file`", "chmod 600"]),
         (&[("key_file", "/no/key")], Failure::Arguments, &["`key_file`", "tsig-keygen"]),
         (&[("zone", "example.org")], Failure::Generic, &["NOTAUTH", "example.org SOA`"]),
         (&[("zone", "test")], Failure::Generic, &["NOTAUTH"]),
-        (&[("host_name", "db.example.org")], Failure::Generic, &["does not say which zone", "set `zone`"]),
+        (&[("host_name", "db.example.org")], Failure::Generic, &["did not return the zone", "set `zone`"]),
         (&[("host_name", "alias.example.test")], Failure::Generic, &["CNAME"]),
         (&[("address", "192.0.2.7")], Failure::Generic, &["not on this node", "`ip-address`"]),
     ];
     bind.monitor("n1", async |mut daemon| {
-        for (changed, failure, says) in cases {
+        for (changed, failure, expected) in cases {
             bind.open(&mut daemon, changed).await;
-            check_failed(&daemon.call(NAME, Verb::Online).await, failure, says);
+            check_failed(&daemon.call(NAME, Verb::Online).await, failure, expected);
             assert_eq!(daemon.call(NAME, Verb::Probe).await, Outcome::not_running());
         }
         for (name, value) in [("host_name", "a..b"), ("address", "x"), ("server", "dns:53"), ("ttl", "x")] {
@@ -282,28 +282,28 @@ fn each_refusal_is_told_with_the_next_step() {
 #[test]
 fn what_nobody_has_signed_is_not_believed() {
     let Some(bind) = Bind::start("network_name::what_nobody_has_signed") else { return };
-    let liar = UdpSocket::bind("127.0.0.1:0").unwrap();
-    liar.set_read_timeout(Some(PATIENCE)).unwrap();
-    let address = liar.local_addr().unwrap().to_string();
-    let lies = std::thread::spawn(move || {
+    let forger = UdpSocket::bind("127.0.0.1:0").unwrap();
+    forger.set_read_timeout(Some(PATIENCE)).unwrap();
+    let address = forger.local_addr().unwrap().to_string();
+    let forger_thread = std::thread::spawn(move || {
         let mut buffer = [0; 4096];
-        let (count, from) = liar.recv_from(&mut buffer).unwrap();
-        liar.send_to(b"\xff\x00 no answer", from).unwrap();
-        // The question itself, as an answer: its signature is that of a question.
+        let (count, from) = forger.recv_from(&mut buffer).unwrap();
+        forger.send_to(b"\xff\x00 no answer", from).unwrap();
+        // Echo the request as a response: its signature is valid only for a request.
         buffer[2] |= 0x80;
-        liar.send_to(&buffer[..count], from).unwrap();
+        forger.send_to(&buffer[..count], from).unwrap();
     });
     bind.monitor("n1", async |mut daemon| {
         bind.open(&mut daemon, &[("server", &address)]).await;
         let outcome = daemon.call(NAME, Verb::Online).await;
-        check_failed(&outcome, Failure::Generic, &["(NOERROR) is not to be believed"]);
+        check_failed(&outcome, Failure::Generic, &["cannot authenticate the response", "(NOERROR)"]);
     });
-    lies.join().unwrap();
+    forger_thread.join().unwrap();
 }
 
-/// Not a test: this program as a monitor. The daemon is at its standard input.
+/// Not a test: runs this executable as a monitor, with the daemon on its standard input.
 #[test]
-#[ignore = "is run by the test below, at another time"]
+#[ignore = "started by the clock skew test below, with a fake clock"]
 fn as_monitor() {
     let _ = crate::run();
 }
@@ -315,7 +315,7 @@ fn clocks_that_are_apart_are_told_as_that() {
         return;
     };
     let Some(bind) = Bind::start("network_name::clocks_that_are_apart") else { return };
-    // The monitor's clock is the wrong one: BIND's own memory allocator does not get on with the library.
+    // Skew the monitor's clock rather than BIND's, whose memory allocator is incompatible with libfaketime.
     let (socket, theirs) = UnixStream::pair().unwrap();
     let mut monitor = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "tests::network_name::as_monitor", "--ignored", "--nocapture"])
@@ -330,8 +330,8 @@ fn clocks_that_are_apart_are_told_as_that() {
         bind.open(&mut daemon, &[]).await;
         let outcome = daemon.call(NAME, Verb::Online).await;
         check_failed(&outcome, Failure::Generic, &["clock", "s apart", "timedatectl"]);
-        let apart = outcome.text.split(' ').find_map(|word| word.parse::<u64>().ok()).unwrap();
-        assert!((3_590..=3_700).contains(&apart), "{outcome}");
+        let skew = outcome.text.split(' ').find_map(|word| word.parse::<u64>().ok()).unwrap();
+        assert!((3_590..=3_700).contains(&skew), "{outcome}");
     });
     monitor.kill().unwrap();
     monitor.wait().unwrap();

@@ -1,4 +1,4 @@
-//! OCF agents: scripted ones that behave as badly as they come, and the real ones of this machine.
+//! OCF agents: scripted ones that misbehave, and the real ones installed on this machine.
 
 mod hostile;
 mod real;
@@ -16,13 +16,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A monitor of agents below this root alone.
+/// A registry with only the agents below this root.
 fn registry(ocf_root: &Path, state: &Path) -> Registry {
     let ocf = Ocf::at(ocf_root.to_owned(), state.to_owned(), tools());
     Registry::with_types([]).with("ocf", Arc::new(ocf))
 }
 
-/// The program that is the tools: the example of this crate, beside the tests.
+/// The executable that emulates the Pacemaker tools: this crate's example, built next to the tests.
 fn tools() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     tests.parent().and_then(Path::parent).unwrap().join("examples/monitor")
@@ -46,7 +46,7 @@ async fn open(daemon: &mut Client, name: &str, kind: &str, parameters: &[(&str, 
 /// A call with arguments.
 async fn call_with(daemon: &mut Client, name: &str, verb: Verb, arguments: &[(&str, &str)]) -> Outcome {
     let arguments = arguments.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    // Far from the numbers that the client gives by itself.
+    // An ID that cannot collide with those that the client assigns.
     let (call, deadline_ms) = (u64::MAX, u64::try_from(PATIENCE.as_millis()).unwrap());
     daemon.say(&ToMonitor::Call { call, id: id(name), verb, deadline_ms, arguments }).await;
     daemon.answer(call).await
@@ -56,7 +56,7 @@ async fn describe(daemon: &mut Client, kind: &str) -> Result<TypeDescription, St
     let wanted: model::TypeName = kind.parse().unwrap();
     daemon.say(&ToMonitor::Describe { kind: wanted.clone() }).await;
     daemon
-        .hear(|said| match said {
+        .hear(|message| match message {
             FromMonitor::Described { kind, description, reason } if *kind == wanted => {
                 Some(description.clone().ok_or_else(|| reason.clone()))
             }
@@ -65,11 +65,11 @@ async fn describe(daemon: &mut Client, kind: &str) -> Result<TypeDescription, St
         .await
 }
 
-/// The next score that this resource gives itself.
+/// Waits for the next promotion score that this resource sets.
 async fn score(daemon: &mut Client, name: &str) -> Option<i64> {
     let wanted = id(name);
     daemon
-        .hear(|said| match said {
+        .hear(|message| match message {
             FromMonitor::Note { note: Note::Score { id, score, .. } } if *id == wanted => Some(*score),
             _ => None,
         })

@@ -1,4 +1,4 @@
-//! Real programs under a monitor: found again, ended whole, however they behave.
+//! `process`, with real programs: they are found after a monitor restart, and stopped completely however they behave.
 
 // needs-packages: python3
 
@@ -11,7 +11,7 @@ use resource_api::{Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb, Verdi
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Nobody looks: what is noticed, the kernel has told.
+/// No periodic checks, so every detected change comes from a kernel notification.
 const NEVER: Checks = Checks {
     looks_alive_ms: 0,
     looks_alive_deadline_ms: 10_000,
@@ -19,8 +19,8 @@ const NEVER: Checks = Checks {
     is_alive_deadline_ms: 10_000,
 };
 
-/// A place for monitors, and the name of the resource that the test has for itself: marks are seen by
-/// all tests of the machine.
+/// A runtime directory for monitors, and a resource name that is unique to the test, because process marks are visible
+/// to all tests on the machine.
 struct Fixture {
     folder: tempfile::TempDir,
     cgroup: Option<PathBuf>,
@@ -33,18 +33,18 @@ impl Fixture {
         Self { folder: tempfile::tempdir().unwrap(), cgroup: None, name }
     }
 
-    /// One with what holds resources together by marks, and one with cgroups where there are some.
+    /// One fixture that tracks processes by marks, and one that uses cgroups if they are available.
     fn each(name: &str) -> Vec<Self> {
-        let mut houses = vec![Self::new(name)];
+        let mut fixtures = vec![Self::new(name)];
         match Cgroup::writable_base() {
             Some(base) => {
                 let mut fixture = Self::new(&format!("{name}-c"));
                 fixture.cgroup = Some(base);
-                houses.push(fixture);
+                fixtures.push(fixture);
             }
             None => eprintln!("SKIPPED {name} with a cgroup: none of version 2 is writable"),
         }
-        houses
+        fixtures
     }
 
     fn monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
@@ -64,10 +64,10 @@ impl Fixture {
 }
 
 impl Drop for Fixture {
-    /// A test that failed leaves nothing behind either.
+    /// Kills any process left by a failed test.
     fn drop(&mut self) {
-        let mine = Mark::new([("STEADFAST_RUN_DIR".into(), self.folder.path().into())]);
-        mine.signal(rustix::process::Signal::KILL);
+        let mark = Mark::new([("STEADFAST_RUN_DIR".into(), self.folder.path().into())]);
+        mark.signal(rustix::process::Signal::KILL);
     }
 }
 
@@ -86,13 +86,13 @@ fn failure(outcome: &Outcome) -> Option<Failure> {
     }
 }
 
-async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let waited = async {
-        while !is_so() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("it never comes: {what}"));
+    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
 fn kill(pid: i32, signal: &str) {
@@ -100,7 +100,7 @@ fn kill(pid: i32, signal: &str) {
     assert!(killed.unwrap().success());
 }
 
-/// Numbers that a script wrote to a file, one a line.
+/// The PIDs that a script wrote to a file, one per line.
 fn pids(file: &Path) -> Vec<i32> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     text.lines().filter_map(|line| line.parse().ok()).collect()
@@ -111,17 +111,17 @@ fn a_program_lives_its_life() {
     for fixture in Fixture::each("life") {
         fixture.monitor(async |mut daemon| {
             let name = fixture.name.as_str();
-            let wish = [script("echo hello; exec sleep 1000")];
-            daemon.open_with(name, "process", wish, NEVER).await;
+            let settings = [script("echo hello; exec sleep 1000")];
+            daemon.open_with(name, "process", settings, NEVER).await;
             assert_eq!(daemon.call(name, Verb::Validate).await, Outcome::done());
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done(), "it does not run");
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
             let pid = fixture.pid();
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-            assert_eq!(fixture.pid(), pid, "what runs is not started again");
-            for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-                assert_eq!(daemon.call(name, look).await, Outcome::running());
+            assert_eq!(fixture.pid(), pid, "a running process is not started again");
+            for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+                assert_eq!(daemon.call(name, verb).await, Outcome::running());
             }
             assert_eq!(std::fs::read_to_string(fixture.log()).unwrap(), "hello\n");
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
@@ -139,18 +139,18 @@ fn its_arguments_variables_folder_and_user_are_what_was_given_whatever_they_hold
     fixture.monitor(async |mut daemon| {
         let name = fixture.name.as_str();
         let text = "printf '%s|' \"$@\" \"$ODD\" \"$PWD\" \"$(id -un)\" \"$HOME\" \"${CARGO_HOME-none}\"; exec sleep 1000";
-        let wish = [
+        let settings = [
             command(&["/bin/sh", "-c", text, "sh", odd, "", "--"]),
             ("environment", Value::List(vec![format!("ODD={odd}"), "HOME=/elsewhere".to_owned()])),
             ("working_directory", Value::Text("/usr".to_owned())),
             ("user", Value::Text("nobody".to_owned())),
         ];
-        // Somebody else's user is for root alone.
+        // Only root can switch users.
         if !rustix::process::geteuid().is_root() {
             eprintln!("SKIPPED its_arguments_variables_folder_and_user: not root");
             return;
         }
-        daemon.open_with(name, "process", wish, NEVER).await;
+        daemon.open_with(name, "process", settings, NEVER).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         let expected = format!("{odd}||--|{odd}|/usr|nobody|/elsewhere|none|");
         until("it prints", || std::fs::read_to_string(fixture.log()).unwrap() == expected).await;
@@ -161,10 +161,10 @@ fn its_arguments_variables_folder_and_user_are_what_was_given_whatever_they_hold
 #[test]
 fn what_cannot_run_is_said_with_its_reason() {
     let fixture = Fixture::new("cannot");
-    let folder = fixture.folder.path().to_owned();
+    let dir = fixture.folder.path().to_owned();
     let write = |name: &str, text: &str, mode: u32| {
         use std::os::unix::fs::PermissionsExt as _;
-        let path = folder.join(name);
+        let path = dir.join(name);
         std::fs::write(&path, text).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
         path.to_str().unwrap().to_owned()
@@ -172,36 +172,36 @@ fn what_cannot_run_is_said_with_its_reason() {
     let text = |text: &str| Value::Text(text.to_owned());
     let cases = [
         (vec![command(&["/no/such/program"])], Failure::NotInstalled, "`/no/such/program` is not installed"),
-        (vec![command(&["relative"])], Failure::NotConfigured, "needs an absolute path, not `relative`"),
+        (vec![command(&["relative"])], Failure::NotConfigured, "absolute path, not `relative`"),
         (vec![command(&[])], Failure::NotConfigured, "`command` is missing"),
-        (vec![("command", text("/bin/true"))], Failure::NotConfigured, "`command` is no list"),
-        (vec![command(&[&write("plain", "x", 0o644)])], Failure::Permission, "`root` may not execute"),
-        (vec![command(&["/usr"])], Failure::Permission, "/usr is no file"),
+        (vec![("command", text("/bin/true"))], Failure::NotConfigured, "`command` must be a list"),
+        (vec![command(&[&write("plain", "x", 0o644)])], Failure::Permission, "`root` cannot execute"),
+        (vec![command(&["/usr"])], Failure::Permission, "/usr is not a regular file"),
         (vec![command(&[&write("odd", "#!/no/such/shell\n", 0o755)])], Failure::NotInstalled, "interpreter"),
         (vec![command(&[&write("garbage", "\u{1}\u{2}", 0o755)])], Failure::Arguments, "`#!/bin/sh`"),
         (vec![command(&["/bin/true"]), ("user", text("no-such-user"))], Failure::Arguments, "getent passwd"),
         (
             vec![command(&["/bin/true"]), ("working_directory", text("/no/folder"))],
             Failure::Arguments,
-            "/no/folder is no folder",
+            "/no/folder is not a directory",
         ),
-        (vec![command(&["/bin/true"]), ("stop_timeout", text("soon"))], Failure::NotConfigured, "no time"),
+        (vec![command(&["/bin/true"]), ("stop_timeout", text("soon"))], Failure::NotConfigured, "duration"),
     ];
     fixture.monitor(async |mut daemon| {
-        for (wish, expected, words) in cases {
-            let wish: std::collections::BTreeMap<_, _> =
-                wish.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        for (settings, expected, reason) in cases {
+            let settings: std::collections::BTreeMap<_, _> =
+                settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
             let instance = resource_api::Instance {
                 id: id(&fixture.name),
                 kind: "process".parse().unwrap(),
-                parameters: wish,
+                parameters: settings,
                 checks: NEVER,
                 reserved: false,
             };
             daemon.say(&ToMonitor::Open { instance }).await;
             let outcome = daemon.call(&fixture.name, Verb::Online).await;
             assert_eq!(failure(&outcome), Some(expected), "{outcome}");
-            assert!(outcome.text.contains(words), "{outcome}");
+            assert!(outcome.text.contains(reason), "{outcome}");
         }
     });
 }
@@ -214,30 +214,30 @@ fn what_its_user_may_not_use_is_named() {
         return;
     }
     let fixture = Fixture::new("denied");
-    let (name, folder) = (fixture.name.as_str(), fixture.folder.path());
+    let (name, dir) = (fixture.name.as_str(), fixture.folder.path());
     let mode = |path: &Path, mode| {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     };
-    let (locked, program) = (folder.join("locked"), folder.join("program"));
+    let (locked, program) = (dir.join("locked"), dir.join("program"));
     std::fs::create_dir_all(locked.join("in")).unwrap();
     std::fs::write(&program, "#!/bin/sh\n").unwrap();
-    mode(folder, 0o755);
+    mode(dir, 0o755);
     mode(&locked, 0o700);
     mode(&program, 0o744);
     let inside = locked.join("in").to_str().unwrap().to_owned();
     let cases = [
-        (command(&["/bin/true"]), inside, format!("may not enter {} on the way", locked.display())),
-        (command(&[program.to_str().unwrap()]), "/".to_owned(), "may not execute".to_owned()),
+        (command(&["/bin/true"]), inside, format!("cannot enter {}, a parent directory", locked.display())),
+        (command(&[program.to_str().unwrap()]), "/".to_owned(), "cannot execute".to_owned()),
     ];
     fixture.monitor(async |mut daemon| {
-        for (command, folder, words) in cases {
+        for (command, dir, reason) in cases {
             let user = ("user", Value::Text("nobody".to_owned()));
-            let wish = [command, user, ("working_directory", Value::Text(folder))];
-            daemon.open_with(name, "process", wish, NEVER).await;
+            let settings = [command, user, ("working_directory", Value::Text(dir))];
+            daemon.open_with(name, "process", settings, NEVER).await;
             for verb in [Verb::Validate, Verb::Online] {
                 let outcome = daemon.call(name, verb).await;
                 assert_eq!(failure(&outcome), Some(Failure::Permission), "{verb}: {outcome}");
-                assert!(outcome.text.contains("`nobody`") && outcome.text.contains(&words), "{outcome}");
+                assert!(outcome.text.contains("`nobody`") && outcome.text.contains(&reason), "{outcome}");
             }
         }
     });
@@ -250,7 +250,7 @@ fn one_that_ends_at_once_is_a_failed_start_with_its_last_words() {
         let name = fixture.name.as_str();
         daemon.open_with(name, "process", [script("echo no configuration >&2; exit 3")], NEVER).await;
         let outcome = daemon.call(name, Verb::Online).await;
-        assert!(outcome.text.contains("ended with code 3"), "{outcome}");
+        assert!(outcome.text.contains("exited with code 3"), "{outcome}");
         assert_eq!(
             (failure(&outcome), outcome.output.as_str()),
             (Some(Failure::Generic), "no configuration\n")
@@ -289,13 +289,13 @@ fn what_left_its_process_group_and_ignores_term_is_ended_too() {
                 "trap '' TERM; echo $$ >> {0}; setsid sh -c 'echo $$ >> {0}; while :; do sleep 1000; done' & while :; do sleep 1000; done",
                 file.display()
             );
-            let wish = [script(&text), ("stop_timeout", Value::Text("300ms".to_owned()))];
-            daemon.open_with(name, "process", wish, NEVER).await;
+            let settings = [script(&text), ("stop_timeout", Value::Text("300ms".to_owned()))];
+            daemon.open_with(name, "process", settings, NEVER).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
             until("both run", || pids(&file).len() == 2).await;
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
             for pid in pids(&file) {
-                assert_eq!(Identity::from_pid(pid), None, "{pid} goes on");
+                assert_eq!(Identity::from_pid(pid), None, "{pid} is still running");
             }
         });
     }
@@ -333,13 +333,13 @@ fn its_end_is_noticed_by_the_kernel_s_word_and_told_with_how_and_its_last_words(
         daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(fixture.pid(), "-KILL");
         let (outcome, noticed_by) = daemon
-            .hear(|said| match said {
+            .hear(|message| match message {
                 FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
                 _ => None,
             })
             .await;
         assert_eq!((outcome.verdict, noticed_by), (Verdict::NotRunning, NoticedBy::Event));
-        assert!(outcome.text.contains("was ended by signal 9 (SIGKILL)"), "{outcome}");
+        assert!(outcome.text.contains("was killed by signal 9 (SIGKILL)"), "{outcome}");
         assert_eq!(outcome.output, "last\n");
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done(), "and it can be started again");
         daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
@@ -352,14 +352,14 @@ fn its_end_is_noticed_by_the_kernel_s_word_and_told_with_how_and_its_last_words(
 fn a_monitor_that_comes_later_finds_watches_and_ends_what_an_earlier_one_started() {
     for fixture in Fixture::each("again") {
         let name = fixture.name.as_str();
-        let wish = || [script("while :; do echo tick; sleep 0.01; done")];
+        let settings = || [script("while :; do echo tick; sleep 0.01; done")];
         fixture.monitor(async |mut daemon| {
-            daemon.open_with(name, "process", wish(), NEVER).await;
+            daemon.open_with(name, "process", settings(), NEVER).await;
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         });
         let pid = fixture.pid();
         fixture.monitor(async |mut daemon| {
-            daemon.open_with(name, "process", wish(), NEVER).await;
+            daemon.open_with(name, "process", settings(), NEVER).await;
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::running());
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
             assert_eq!(fixture.pid(), pid, "it is the same process");
@@ -368,11 +368,11 @@ fn a_monitor_that_comes_later_finds_watches_and_ends_what_an_earlier_one_started
             daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
             kill(pid, "-KILL");
             let outcome = daemon.change(name).await;
-            assert!(outcome.text.contains("how, only its parent was told"), "{outcome}");
+            assert!(outcome.text.contains("the exit status is unknown"), "{outcome}");
             assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         });
         fixture.monitor(async |mut daemon| {
-            daemon.open_with(name, "process", wish(), NEVER).await;
+            daemon.open_with(name, "process", settings(), NEVER).await;
             assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
             assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         });
@@ -396,9 +396,9 @@ fn a_flood_is_cut_while_it_runs() {
         daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
         let length = |path: &Path| std::fs::metadata(path).map_or(0, |found| found.len());
         let earlier = fixture.log().with_added_extension("1");
-        until("it is cut", || length(&earlier) > 0 && length(&fixture.log()) < 2 << 20).await;
+        until("the log is rotated", || length(&earlier) > 0 && length(&fixture.log()) < 2 << 20).await;
         assert!(length(&earlier) < 1 << 20);
-        assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running(), "and it runs on");
+        assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running(), "the process keeps running");
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
     });
 }
@@ -407,7 +407,7 @@ fn a_flood_is_cut_while_it_runs() {
 fn a_stop_is_done_only_when_a_slowly_dying_child_has_closed_its_files() {
     for fixture in Fixture::each("dying") {
         let [lock, ready] = ["lock", "ready"].map(|name| fixture.folder.path().join(name));
-        // The first thread ends at once. The last one frees the memory, and only then closes the files.
+        // The first thread exits immediately. The last one frees the memory, and only then closes the files.
         let child = "import sys, threading, time; memory = b'x' * (256 << 20); \
             [threading.Thread(target=time.sleep, args=[1000]).start() for _ in range(16)]; open(sys.argv[1], 'w')";
         let text =

@@ -1,4 +1,4 @@
-//! A type that does as it is told, and writes down what it was asked.
+//! A mock resource type with scripted behaviour, which logs the calls that it receives.
 
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType};
 use crate::types::Registry;
@@ -6,16 +6,16 @@ use resource_api::{Instance, Outcome, TypeDescription, Verb};
 use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
-/// What all resources of the type share.
+/// The state that all resources of the type share.
 #[derive(Default)]
 pub(super) struct Script {
-    /// Verbs that never end.
+    /// Verbs that hang forever.
     pub(super) hang: Mutex<Vec<Verb>>,
-    /// What looks find.
+    /// Whether checks report the resource as not running.
     pub(super) broken: Mutex<bool>,
-    /// The kernel's word.
+    /// Simulates a kernel notification.
     pub(super) changed: Notify,
-    /// What began and what ended: `+verb`, `-verb`.
+    /// The start (`+verb`) and end (`-verb`) of each call.
     pub(super) log: Mutex<Vec<String>>,
 }
 
@@ -24,14 +24,14 @@ impl Script {
         self.log.lock().unwrap().join(" ")
     }
 
-    /// Waits until this has begun.
+    /// Waits until a call of this verb has started.
     pub(super) async fn began(&self, verb: Verb) {
         let began = async {
             while !self.log().contains(&format!("+{verb}")) {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(super::client::PATIENCE, began).await.expect("it begins");
+        tokio::time::timeout(super::client::PATIENCE, began).await.expect("the call starts");
     }
 
     fn note(&self, sign: char, verb: Verb) {
@@ -47,7 +47,7 @@ pub(super) fn registry(script: &Arc<Script>) -> Registry {
 
 impl ResourceType for Scripted {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        Box::pin(async { Err("it says nothing".to_owned()) })
+        Box::pin(async { Err("the mock type has no description".to_owned()) })
     }
 
     fn open(&self, _: &Instance, _: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
@@ -57,7 +57,7 @@ impl ResourceType for Scripted {
 
 struct Actor(Arc<Script>);
 
-/// Notes the end of a call, also of one that is dropped.
+/// Logs the end of a call, even if the call is dropped.
 struct Ends(Arc<Script>, Verb);
 
 impl Drop for Ends {
@@ -71,7 +71,7 @@ impl Resource for Actor {
         let script = self.0.clone();
         Box::pin(async move {
             script.note('+', request.verb);
-            let _ends = Ends(script.clone(), request.verb);
+            let _guard = Ends(script.clone(), request.verb);
             if script.hang.lock().unwrap().contains(&request.verb) {
                 std::future::pending::<()>().await;
             }

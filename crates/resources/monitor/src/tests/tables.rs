@@ -1,4 +1,4 @@
-//! The built-in types say of themselves what the tables say by which files are checked.
+//! The built-in types describe themselves exactly as the tables that validate the cluster configuration do.
 
 use crate::types::Registry;
 
@@ -8,18 +8,18 @@ fn built_in_types_describe_themselves_as_the_tables_do() {
     let registry = Registry::of_this_machine();
     for table in declaration::types() {
         let Some(kind) = registry.find(&table.name.parse().unwrap()) else { continue };
-        let said = runtime.block_on(kind.describe()).unwrap();
-        assert_eq!((said.name.as_str(), said.summary.as_str()), (table.name, table.summary));
-        let said: Vec<_> = said
+        let described = runtime.block_on(kind.describe()).unwrap();
+        assert_eq!((described.name.as_str(), described.summary.as_str()), (table.name, table.summary));
+        let described: Vec<_> = described
             .parameters
             .iter()
-            .map(|one| (one.name.as_str(), one.required, one.default.as_deref(), one.summary.as_str()))
+            .map(|parameter| (parameter.name.as_str(), parameter.required, parameter.default.as_deref(), parameter.summary.as_str()))
             .collect();
         let table: Vec<_> = table
             .parameters
             .iter()
-            .map(|one| (one.name, one.required, one.default, one.description))
+            .map(|parameter| (parameter.name, parameter.required, parameter.default, parameter.description))
             .collect();
-        assert_eq!(said, table);
+        assert_eq!(described, table);
     }
 }

@@ -1,4 +1,4 @@
-//! Real sites of a real nginx.
+//! `web-site`, tested with a real nginx.
 
 // needs-packages: nginx-light
 
@@ -18,7 +18,7 @@ const NEVER: Checks = Checks {
     is_alive_deadline_ms: 10_000,
 };
 
-/// A folder for the monitor, a page, and a port of its own.
+/// A directory for the monitor, a page, and a free port.
 struct Fixture {
     folder: tempfile::TempDir,
     root: PathBuf,
@@ -28,20 +28,20 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// None where there is no nginx.
+    /// `None` if nginx is not installed.
     fn new(name: &str) -> Option<Self> {
         if !Path::new("/usr/sbin/nginx").exists() {
             eprintln!("SKIPPED {name}: no nginx");
             return None;
         }
-        let folder = tempfile::tempdir().unwrap();
-        open_to_all(folder.path());
-        let root = folder.path().join("my site;{}'\"\\#");
+        let dir = tempfile::tempdir().unwrap();
+        open_to_all(dir.path());
+        let root = dir.path().join("my site;{}'\"\\#");
         std::fs::create_dir(&root).unwrap();
         std::fs::write(root.join("index.html"), "hello\n").unwrap();
-        // Nobody gets a port that has just been given back; the kernel takes the next one.
+        // The kernel does not normally reuse a port that was just released; it assigns the next one.
         let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        Some(Self { folder, root, listen, name: format!("{name}-{}", std::process::id()), cgroup: None })
+        Some(Self { folder: dir, root, listen, name: format!("{name}-{}", std::process::id()), cgroup: None })
     }
 
     fn monitor<F: Future<Output = ()>>(&self, test: impl FnOnce(Client) -> F) {
@@ -80,7 +80,7 @@ impl Fixture {
         daemon.say(&ToMonitor::Open { instance }).await;
     }
 
-    /// A folder beside the root, with a page of its own.
+    /// Creates another document root with its own page.
     fn another(&self, page: &str) -> String {
         let root = self.folder.path().join(page);
         std::fs::create_dir(&root).unwrap();
@@ -88,7 +88,7 @@ impl Fixture {
         root.to_str().unwrap().to_owned()
     }
 
-    /// The master's children.
+    /// The PIDs of the nginx workers.
     fn workers(&self) -> Vec<i32> {
         let pid = self.pid();
         let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
@@ -101,10 +101,10 @@ impl Fixture {
     }
 }
 
-/// The workers run as somebody else, who must be able to read.
-fn open_to_all(folder: &Path) {
+/// Makes the directory readable for the workers, which run as another user.
+fn open_to_all(dir: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
-    std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o755)).unwrap();
+    std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
 fn failure(outcome: &Outcome) -> Option<Failure> {
@@ -115,7 +115,7 @@ fn failure(outcome: &Outcome) -> Option<Failure> {
 }
 
 impl Drop for Fixture {
-    /// A test that failed leaves nothing behind either. What has ended has no file any more.
+    /// Kills any server left by a failed test. A server that was stopped has no PID file.
     fn drop(&mut self) {
         let file = self.folder.path().join("run/web-site").join(id(&self.name).file_name());
         let text = std::fs::read_to_string(file).unwrap_or_default();
@@ -154,7 +154,7 @@ fn a_site_is_served_found_again_and_ended_and_its_end_is_noticed() {
         daemon.say(&ToMonitor::Watch { id: id(name), on: true }).await;
         kill(pid);
         assert!(!daemon.change(name).await.is_good());
-        // Its workers may still hold the port: a start ends them first.
+        // The workers may still hold the port; `online` kills them first.
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
@@ -168,15 +168,15 @@ fn a_site_that_serves_an_error_does_not_come_online_and_leaves_nothing() {
     let name = fixture.name.as_str();
     fixture.monitor(async |mut daemon| {
         fixture.open(&mut daemon, [("health_path", "/no/such?page")]).await;
-        let asked = daemon.ask(name, Verb::Online, std::time::Duration::from_secs(2)).await;
-        let outcome = daemon.answer(asked).await;
-        assert!(outcome.text.contains("/no/such?page is answered with status 404"), "{outcome}");
+        let call = daemon.ask(name, Verb::Online, std::time::Duration::from_secs(2)).await;
+        let outcome = daemon.answer(call).await;
+        assert!(outcome.text.contains("/no/such?page returned status 404"), "{outcome}");
         assert_eq!(daemon.call(name, Verb::Probe).await, Outcome::not_running());
         fixture.open(&mut daemon, []).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         std::fs::remove_file(fixture.root.join("index.html")).unwrap();
         let outcome = daemon.call(name, Verb::IsAlive).await;
-        assert!(outcome.text.contains("answered with status 403"), "{outcome}");
+        assert!(outcome.text.contains("returned status 403"), "{outcome}");
         assert_eq!(daemon.call(name, Verb::LooksAlive).await, Outcome::running());
         assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done());
     });
@@ -188,23 +188,23 @@ fn what_cannot_be_served_is_said_with_the_next_step() {
     let name = fixture.name.as_str();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = (taken.local_addr().unwrap().to_string(), taken);
-    let holder = format!("(process {}) listens at {} already; `ss -ltnp", std::process::id(), taken.0);
+    let holder = format!("(process {}) is already listening on {}; find it with `ss -ltnp", std::process::id(), taken.0);
     let cases = [
-        (("root", "/no/such/folder"), Failure::Arguments, "is no folder on this node"),
-        (("root", "/srv/$host"), Failure::NotConfigured, "nginx cannot have `$`"),
-        (("root", "/srv/a\nb"), Failure::NotConfigured, "nginx cannot have `\\n`"),
+        (("root", "/no/such/folder"), Failure::Arguments, "is not a directory on this node"),
+        (("root", "/srv/$host"), Failure::NotConfigured, "nginx does not allow `$`"),
+        (("root", "/srv/a\nb"), Failure::NotConfigured, "nginx does not allow `\\n`"),
         (("listen", taken.0.as_str()), Failure::Generic, holder.as_str()),
         (("listen", "192.0.2.1:80"), Failure::Generic, "`ip-address` resource"),
-        (("listen", "80"), Failure::NotConfigured, "no address with a port"),
+        (("listen", "80"), Failure::NotConfigured, "must be an address and port"),
         (("health_path", "/a\r\nX: y"), Failure::NotConfigured, "`health_path`"),
-        (("server_name", "a b;"), Failure::NotConfigured, "`server_name` is no host name"),
+        (("server_name", "a b;"), Failure::NotConfigured, "`server_name` must be a host name"),
     ];
     fixture.monitor(async |mut daemon| {
-        for (wrong, expected, words) in cases {
+        for (wrong, expected, reason) in cases {
             fixture.open(&mut daemon, [wrong]).await;
             let outcome = daemon.call(name, Verb::Online).await;
             assert_eq!(failure(&outcome), Some(expected), "{wrong:?}: {outcome}");
-            assert!(outcome.text.contains(words), "{outcome}");
+            assert!(outcome.text.contains(reason), "{outcome}");
         }
     });
 }
@@ -214,11 +214,11 @@ fn a_start_that_nobody_waits_for_any_more_leaves_nothing() {
     let Some(fixture) = Fixture::new("late") else { return };
     let name = fixture.name.as_str();
     fixture.monitor(async |mut daemon| {
-        for overtaken in [false, true] {
+        for superseded in [false, true] {
             fixture.open(&mut daemon, [("health_path", "/no")]).await;
             let call = daemon.ask(name, Verb::Online, std::time::Duration::from_secs(60)).await;
             within_patience(async || tokio::net::TcpStream::connect(fixture.listen).await.is_ok()).await;
-            match overtaken {
+            match superseded {
                 true => assert_eq!(daemon.call(name, Verb::Terminate).await, Outcome::done()),
                 false => daemon.say(&ToMonitor::Cancel { call }).await,
             }
@@ -230,23 +230,23 @@ fn a_start_that_nobody_waits_for_any_more_leaves_nothing() {
     });
 }
 
-async fn within_patience(is_so: impl AsyncFn() -> bool) {
+async fn within_patience(condition: impl AsyncFn() -> bool) {
     let waited = async {
-        while !is_so().await {
+        while !condition().await {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.expect("it comes to be so");
+    tokio::time::timeout(PATIENCE, waited).await.expect("the condition becomes true");
 }
 
-/// The page that is served there.
+/// Fetches the page served at this address.
 async fn page(at: SocketAddr) -> String {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let mut stream = tokio::net::TcpStream::connect(at).await.unwrap();
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer.split_once("\r\n\r\n").unwrap().1.to_owned()
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response.split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
 #[test]
@@ -257,14 +257,14 @@ fn changed_parameters_are_taken_up_while_it_serves() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     fixture.monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
-        assert!(daemon.call(name, Verb::Reload).await.text.contains("does not run"));
+        assert!(daemon.call(name, Verb::Reload).await.text.contains("is not running"));
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
         let (master, workers) = (fixture.pid(), fixture.workers());
         fixture.open(&mut daemon, [("root", &new), ("health_text", "new")]).await;
         assert_eq!(daemon.call(name, Verb::Reload).await, Outcome::done());
         assert_eq!((fixture.pid(), page(fixture.listen).await.as_str()), (master, "new"));
         within_patience(async || fixture.workers().iter().all(|pid| !workers.contains(pid))).await;
-        // To another port, and nothing is left at the old one.
+        // Move to another port; the old one is released.
         fixture.open_at(&mut daemon, free, [("root", &new)]).await;
         assert_eq!(daemon.call(name, Verb::Reload).await, Outcome::done());
         assert_eq!((fixture.pid(), page(free).await.as_str()), (master, "new"));
@@ -280,29 +280,29 @@ fn parameters_that_cannot_be_taken_up_leave_the_site_as_it_is_and_say_why() {
     let name = fixture.name.as_str();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = (taken.local_addr().unwrap(), taken);
-    // The same port at every address: free for a test of the configuration, not while this one is served.
-    let every: SocketAddr = format!("0.0.0.0:{}", fixture.listen.port()).parse().unwrap();
+    // The same port on the wildcard address passes the configuration test, but cannot be bound while the site runs.
+    let wildcard: SocketAddr = format!("0.0.0.0:{}", fixture.listen.port()).parse().unwrap();
     let new = fixture.another("new");
     fixture.monitor(async |mut daemon| {
         fixture.open(&mut daemon, []).await;
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());
-        let check = async |daemon: &mut Client, words: &str| {
+        let check = async |daemon: &mut Client, reason: &str| {
             let outcome = daemon.call(name, Verb::Reload).await;
-            assert!(failure(&outcome).is_some() && outcome.text.contains(words), "{words}: {outcome}");
-            assert_eq!(page(fixture.listen).await, "hello\n", "{words}");
+            assert!(failure(&outcome).is_some() && outcome.text.contains(reason), "{reason}: {outcome}");
+            assert_eq!(page(fixture.listen).await, "hello\n", "{reason}");
             let config =
                 fixture.folder.path().join("run/nginx").join(id(name).file_name()).join("nginx.conf");
             let config = std::fs::read_to_string(config).unwrap();
-            assert!(config.contains("my site") && config.contains(&fixture.listen.to_string()), "{words}");
+            assert!(config.contains("my site") && config.contains(&fixture.listen.to_string()), "{reason}");
         };
         fixture.open(&mut daemon, [("root", "/no/such/folder")]).await;
-        check(&mut daemon, "is no folder on this node").await;
+        check(&mut daemon, "is not a directory on this node").await;
         fixture.open_at(&mut daemon, taken.0, []).await;
-        check(&mut daemon, "listens at").await;
-        fixture.open_at(&mut daemon, every, []).await;
-        check(&mut daemon, "nginx refuses its new configuration").await;
+        check(&mut daemon, "is already listening on").await;
+        fixture.open_at(&mut daemon, wildcard, []).await;
+        check(&mut daemon, "nginx rejected the new configuration").await;
         fixture.open(&mut daemon, [("root", &new), ("health_text", "old")]).await;
-        check(&mut daemon, "\"old\" is not in what comes with it; it is served as before").await;
+        check(&mut daemon, "does not contain \"old\"; the previous configuration remains in use").await;
         fixture.open(&mut daemon, []).await;
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
         assert_eq!(daemon.call(name, Verb::Offline).await, Outcome::done());
@@ -319,12 +319,12 @@ fn a_good_answer_has_the_status_and_the_text_that_are_expected() {
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
         std::fs::write(fixture.root.join("index.html"), "sorry\n").unwrap();
         let outcome = daemon.call(name, Verb::IsAlive).await;
-        assert!(outcome.text.contains("status 200, and \"ell\" is not in"), "{outcome}");
+        assert!(outcome.text.contains("200, but the body does not contain \"ell\""), "{outcome}");
         fixture.open(&mut daemon, [("health_status", "404"), ("health_path", "/none")]).await;
         assert_eq!(daemon.call(name, Verb::IsAlive).await, Outcome::running());
         fixture.open(&mut daemon, [("health_status", "204")]).await;
         let outcome = daemon.call(name, Verb::IsAlive).await;
-        assert!(outcome.text.contains("is answered with status 200, not 204"), "{outcome}");
+        assert!(outcome.text.contains("returned status 200, expected 204"), "{outcome}");
         for wrong in ["99", "600", "-1"] {
             fixture.open(&mut daemon, [("health_status", wrong)]).await;
             let outcome = daemon.call(name, Verb::Validate).await;
@@ -419,8 +419,8 @@ fn a_folder_that_its_workers_may_not_enter_is_named_with_the_user() {
         for verb in [Verb::Validate, Verb::Online] {
             let outcome = daemon.call(name, verb).await;
             assert_eq!(failure(&outcome), Some(Failure::Arguments), "{outcome}");
-            let words = format!("who may not enter {0}; `chmod o+x {0}`", locked.display());
-            assert!(outcome.text.contains("`www-data`") && outcome.text.contains(&words), "{outcome}");
+            let reason = format!("who cannot enter {0}; allow all users with `chmod o+x {0}`", locked.display());
+            assert!(outcome.text.contains("`www-data`") && outcome.text.contains(&reason), "{outcome}");
         }
         mode(0o711);
         assert_eq!(daemon.call(name, Verb::Online).await, Outcome::done());

@@ -1,4 +1,4 @@
-//! The daemon's side, for a monitor that runs as a process of a host.
+//! The daemon's side of the monitor protocol, for a monitor process on a lab host.
 
 use lab::Host;
 use model::desired::Value;
@@ -12,12 +12,12 @@ use std::os::unix::net::UnixStream;
 use std::process::Child;
 use std::time::Duration;
 
-/// Generous: whatever a test waits for comes within it, or never.
+/// Generous, so that only a condition that never becomes true times out.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Not a test: this program as the monitor of a host. The daemon is at its standard input.
+/// Not a test: runs this executable as the monitor of a host, with the daemon on its standard input.
 #[test]
-#[ignore = "is run by the other tests, on their hosts"]
+#[ignore = "started by the other tests on their hosts"]
 fn as_monitor() {
     let _ = monitor::run();
 }
@@ -51,16 +51,16 @@ impl Client {
         let mut client = Self { child, socket, decoder: Decoder::default(), heard: vec![], calls: 0 };
         let place = Place { node: host.name().to_owned(), run_dir: "/run/steadfast".into(), cgroup: None };
         client.say(&ToMonitor::Hello { hello: Hello::ours("test"), place });
-        client.hear(|said| matches!(said, FromMonitor::Hello { .. }).then_some(()));
+        client.hear(|received| matches!(received, FromMonitor::Hello { .. }).then_some(()));
         client
     }
 
-    /// Opens the resource `r`, with looks only when asked for.
+    /// Opens the resource `r`, without periodic checks.
     pub(crate) fn open(&mut self, kind: &str, parameters: &[(&str, Value)]) {
         self.open_as("r", kind, parameters);
     }
 
-    /// Opens one of this name.
+    /// Opens the named resource, without periodic checks.
     pub(crate) fn open_as(&mut self, name: &str, kind: &str, parameters: &[(&str, Value)]) {
         let parameters = parameters.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
         let checks = Checks { looks_alive_ms: 0, is_alive_ms: 0, ..Checks::default() };
@@ -70,7 +70,7 @@ impl Client {
         });
     }
 
-    /// Opens the resource `r`, which nobody but the cluster is to start.
+    /// Opens the resource `r`, which only the cluster may start.
     pub(crate) fn open_reserved(&mut self, kind: &str) {
         let (kind, parameters) = (kind.parse().unwrap(), BTreeMap::new());
         let checks = Checks { looks_alive_ms: 0, is_alive_ms: 0, ..Checks::default() };
@@ -78,7 +78,7 @@ impl Client {
         self.say(&ToMonitor::Open { instance });
     }
 
-    /// Tells the monitor how the cluster is.
+    /// Sends the cluster status to the monitor.
     pub(crate) fn tell_cluster(&mut self, cluster: Cluster) {
         self.say(&ToMonitor::Cluster { cluster });
     }
@@ -95,17 +95,17 @@ impl Client {
         self.call_with(verb, &[]).0
     }
 
-    /// With arguments; and how long the monitor says that it took.
+    /// Calls with arguments. Also returns the duration that the monitor reports.
     pub(crate) fn call_with(&mut self, verb: Verb, arguments: &[(&str, &str)]) -> (Outcome, Duration) {
         self.ask("r", verb, PATIENCE.saturating_sub(Duration::from_secs(5)), arguments)
     }
 
-    /// With this deadline.
+    /// Calls with this deadline.
     pub(crate) fn call_within(&mut self, verb: Verb, deadline: Duration) -> Outcome {
         self.ask("r", verb, deadline, &[]).0
     }
 
-    /// The same of another resource.
+    /// Calls the named resource with this deadline.
     pub(crate) fn call_of(&mut self, name: &str, verb: Verb, deadline: Duration) -> Outcome {
         self.ask(name, verb, deadline, &[]).0
     }
@@ -123,7 +123,7 @@ impl Client {
         let arguments: BTreeMap<_, _> = arguments.collect();
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap();
         self.say(&ToMonitor::Call { call: wanted, id: id(name), verb, deadline_ms, arguments });
-        self.hear(|said| match said {
+        self.hear(|received| match received {
             FromMonitor::Answer { call, outcome, took_us } if *call == wanted => {
                 Some((outcome.clone(), Duration::from_micros(*took_us)))
             }
@@ -131,9 +131,9 @@ impl Client {
         })
     }
 
-    /// The next change that is told.
+    /// Waits for the next reported change.
     pub(crate) fn change(&mut self) -> (Outcome, NoticedBy) {
-        self.hear(|said| match said {
+        self.hear(|received| match received {
             FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
             _ => None,
         })
@@ -143,14 +143,14 @@ impl Client {
         self.socket.write_all(&encode(message).unwrap()).unwrap();
     }
 
-    fn hear<T>(&mut self, meant: impl Fn(&FromMonitor) -> Option<T>) -> T {
+    fn hear<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> T {
         loop {
-            if let Some(at) = self.heard.iter().position(|said| meant(said).is_some()) {
-                return meant(&self.heard.remove(at)).unwrap();
+            if let Some(at) = self.heard.iter().position(|received| select(received).is_some()) {
+                return select(&self.heard.remove(at)).unwrap();
             }
             let mut buffer = [0; 4096];
-            let count = self.socket.read(&mut buffer).expect("the monitor says it");
-            assert_ne!(count, 0, "the monitor has ended");
+            let count = self.socket.read(&mut buffer).expect("the monitor sends the expected message");
+            assert_ne!(count, 0, "the monitor has exited");
             self.decoder.feed(&buffer[..count]);
             while let Some(message) = self.decoder.take().unwrap() {
                 self.heard.push(message);
@@ -167,7 +167,7 @@ pub(crate) fn text(text: &str) -> Value {
     Value::Text(text.to_owned())
 }
 
-/// What a program on a host prints. It must succeed.
+/// Runs a program on a host, asserts that it succeeds, and returns its trimmed standard output.
 #[track_caller]
 pub(crate) fn says(host: &Host, program: &str, args: &[&str]) -> String {
     let output = host.command(program).args(args).output().unwrap();

@@ -1,4 +1,4 @@
-//! `physical-disk` on bad days: taken away by hand, in error, dead, damaged.
+//! `physical-disk` under faults: manual unmounts, I/O errors, hangs and corruption.
 
 // needs-packages: bindfs, e2fsprogs
 
@@ -18,15 +18,15 @@ fn a_disk_unmounted_or_covered_by_hand_is_noticed_by_the_kernels_word() {
     make(n1, 16, &["mkfs.ext4", "-q"]);
     let mut client = monitor(n1);
     let covered = Verdict::Failed { failure: Failure::Generic };
-    for (by_hand, expected) in [
+    for (manual_command, expected) in [
         (&["umount", POINT][..], Verdict::NotRunning),
-        // It is still mounted below, and no other node may have it.
+        // The disk is still mounted underneath, so no other node may mount it.
         (&["mount", "-t", "tmpfs", "none", POINT], covered),
     ] {
         check_done(&client.call(Verb::Online));
         client.watch();
         assert_eq!(client.call(Verb::LooksAlive), Outcome::running());
-        says(n1, by_hand[0], &by_hand[1..]);
+        says(n1, manual_command[0], &manual_command[1..]);
         let (outcome, noticed_by) = client.change();
         assert_eq!((outcome.verdict, noticed_by), (expected, NoticedBy::Event), "{outcome}");
     }
@@ -41,7 +41,7 @@ fn a_disk_made_read_only_by_hand_or_by_an_error_is_noticed_by_the_kernels_word()
     let n1 = &lab.hosts()[0];
     make(n1, 16, &["mkfs.ext4", "-q"]);
     let mut client = monitor(n1);
-    // The file system is told that it met an error, and does what it does then.
+    // Inject an error into the file system, which triggers its error behaviour.
     let error = "echo test >/sys/fs/ext4/$(basename $(findmnt -no SOURCE /srv/data))/trigger_fs_error";
     for script in ["mount -o remount,ro /srv/data", error] {
         check_done(&client.call(Verb::Online));
@@ -51,8 +51,8 @@ fn a_disk_made_read_only_by_hand_or_by_an_error_is_noticed_by_the_kernels_word()
         let (outcome, noticed_by) = client.change();
         check_failed(&outcome, Failure::Generic, &["/srv/data", "dmesg"]);
         assert_eq!(noticed_by, NoticedBy::Event, "{script}");
-        for look in [Verb::LooksAlive, Verb::IsAlive] {
-            check_failed(&client.call(look), Failure::Generic, &["/srv/data"]);
+        for verb in [Verb::LooksAlive, Verb::IsAlive] {
+            check_failed(&client.call(verb), Failure::Generic, &["/srv/data"]);
         }
         check_done(&client.call(Verb::Offline));
     }
@@ -68,9 +68,9 @@ fn a_disk_that_answers_with_errors_is_noticed_by_the_thorough_look() {
         let mut client = monitor(n1);
         check_done(&client.call(Verb::Online));
         assert_eq!(client.call(Verb::IsAlive), Outcome::running());
-        // Beyond the end of its file a loop device has nothing but errors.
+        // A loop device returns I/O errors beyond the end of its file.
         says(n1, "truncate", &["-s", "0", IMAGE]);
-        check_failed(&client.call(Verb::IsAlive), Failure::Generic, &["/srv/data", "fails"]);
+        check_failed(&client.call(Verb::IsAlive), Failure::Generic, &["/srv/data", "failed"]);
         check_done(&client.call(Verb::Offline));
     }
 }
@@ -78,14 +78,14 @@ fn a_disk_that_answers_with_errors_is_noticed_by_the_thorough_look() {
 #[test]
 fn a_damaged_file_system_is_told_from_all_else_and_not_mounted() {
     let name = "a_damaged_file_system_is_told_from_all_else_and_not_mounted";
-    // A byte of the superblock that a checksum covers; the whole of it; what the superblock points to.
+    // Corrupt checksummed bytes of the superblock, the whole superblock, or the structures that it points to.
     let cases = [
         ("ext4", "printf zzzz | dd of=IMAGE bs=1 seek=1200 conv=notrunc", "e2fsck"),
         ("ext4", "dd if=/dev/zero of=IMAGE bs=1024 seek=1 count=1 conv=notrunc", "e2fsck"),
         ("xfs", "printf zzzz | dd of=IMAGE bs=1 seek=120 conv=notrunc", "xfs_repair"),
         ("xfs", "dd if=/dev/zero of=IMAGE bs=512 seek=1 count=3 conv=notrunc", "xfs_repair"),
     ];
-    for (kind, damage, by_hand) in cases {
+    for (kind, damage, repair_tool) in cases {
         let mkfs = format!("mkfs.{kind}");
         let Some(lab) = lab(name, 1, &[&mkfs, "losetup"]) else { continue };
         let n1 = &lab.hosts()[0];
@@ -93,13 +93,13 @@ fn a_damaged_file_system_is_told_from_all_else_and_not_mounted() {
         says(n1, "sh", &["-c", &damage.replace("IMAGE", IMAGE)]);
         let mut client = Client::start(n1);
         open(&mut client, IMAGE, &[("filesystem", text(kind))]);
-        check_failed(&client.call(Verb::Online), Failure::Corrupt, &[by_hand]);
+        check_failed(&client.call(Verb::Online), Failure::Corrupt, &[repair_tool]);
         assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "{damage}");
         assert_eq!(says(n1, "losetup", &["--associated", IMAGE]), "");
     }
 }
 
-/// A folder whose files hang while this is frozen: another one, through a program.
+/// A FUSE mirror of a directory. I/O on its files hangs while the `bindfs` process is stopped.
 struct Hanging<'h>(&'h Host, String);
 
 impl<'h> Hanging<'h> {
@@ -116,7 +116,7 @@ impl<'h> Hanging<'h> {
 }
 
 impl Drop for Hanging<'_> {
-    /// Whoever waits for it could not even be killed.
+    /// Resumes `bindfs`, because a process blocked on it could not even be killed.
     fn drop(&mut self) {
         let _ = self.0.command("kill").args(["-CONT", &self.1]).status();
     }
@@ -139,22 +139,22 @@ fn a_disk_that_hangs_harms_itself_alone() {
     open(&mut client, &device.1, &[]);
     check_done(&client.call(Verb::Online));
     assert_eq!(client.call(Verb::IsAlive), Outcome::running());
-    // From here on declared last, so that whatever happens it thaws before anybody is waited for.
+    // Rebind it last, so that it is dropped first and resumes `bindfs` before any other destructor waits.
     let hanging = hanging;
     hanging.signal("-STOP");
     let outcome = client.call_within(Verb::IsAlive, Duration::from_millis(500));
     check_failed(&outcome, Failure::TimedOut, &["is-alive"]);
-    // The next look does not wait too.
+    // Later checks fail immediately instead of hanging too.
     for look in [Verb::LooksAlive, Verb::IsAlive] {
-        check_failed(&client.call(look), Failure::Generic, &["does not answer"]);
+        check_failed(&client.call(look), Failure::Generic, &["is not responding"]);
     }
-    // Another resource of the same monitor knows nothing of it.
+    // Another resource of the same monitor is unaffected.
     client.open_as("other", "dummy", &[]);
     for verb in [Verb::Online, Verb::IsAlive, Verb::Offline] {
         assert!(client.call_of("other", verb, PATIENCE).is_good(), "{verb}");
     }
     hanging.signal("-CONT");
-    lab::eventually("it answers again", PATIENCE, || client.call(Verb::IsAlive).is_good());
+    lab::eventually("the disk responds again", PATIENCE, || client.call(Verb::IsAlive).is_good());
     check_done(&client.call(Verb::Offline));
 }
 
@@ -169,7 +169,7 @@ fn options_that_are_wrong_are_not_taken_for_damage() {
     check_failed(
         &client.call(Verb::Online),
         Failure::Generic,
-        &["with `no-such-option,errors=remount-ro`", "an option that it does not know"],
+        &["with `no-such-option,errors=remount-ro`", "an option is unknown"],
     );
 }
 
@@ -184,7 +184,7 @@ fn a_mount_point_that_is_a_file_is_named() {
     check_failed(
         &monitor(n1).call(Verb::Online),
         Failure::Arguments,
-        &["`mount_point`: /srv/data is no folder"],
+        &["`mount_point`: /srv/data is not a directory"],
     );
     assert_eq!(says(n1, "losetup", &["--associated", IMAGE]), "");
 }
@@ -200,8 +200,8 @@ fn names_with_spaces_and_line_ends_are_names_like_others() {
     let mut client = Client::start(n1);
     client.open("physical-disk", &[("device", text(image)), ("mount_point", text(point))]);
     check_done(&client.call(Verb::Online));
-    for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-        assert_eq!(client.call(look), Outcome::running(), "{look}");
+    for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+        assert_eq!(client.call(verb), Outcome::running(), "{verb}");
     }
     check_done(&client.call(Verb::Offline));
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());

@@ -1,4 +1,4 @@
-//! `ip-address`.
+//! `ip-address`, tested on real interfaces.
 
 use crate::client::{Client, PATIENCE, says, text};
 use lab::Host;
@@ -24,15 +24,15 @@ fn holds(host: &Host, address: &str) -> bool {
     says(host, "ip", &["-o", "address", "show"]).contains(&format!(" {address} "))
 }
 
-/// What the host remembers of who has the address.
+/// The host's neighbour table entry for the address.
 fn neighbour(host: &Host, address: &str) -> String {
     says(host, "ip", &["neigh", "show", plain(address), "dev", "eth0"])
 }
 
 #[track_caller]
-fn check_failed(outcome: &Outcome, failure: Failure, says: &[&str]) {
+fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
     assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
-    assert!(says.iter().all(|part| outcome.text.contains(part)), "{says:?} in: {}", outcome.text);
+    assert!(expected.iter().all(|part| outcome.text.contains(part)), "{expected:?} in: {}", outcome.text);
 }
 
 #[test]
@@ -43,15 +43,15 @@ fn an_address_lives_its_whole_life() {
         let mut client = monitor(n1, address);
         assert_eq!(client.call(Verb::Validate), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-        assert_eq!(client.call(Verb::Offline), Outcome::done(), "of what does not run it is done at once");
+        assert_eq!(client.call(Verb::Offline), Outcome::done(), "offline succeeds if already stopped");
         assert_eq!(client.call(Verb::Online), Outcome::done());
         assert!(holds(n1, address));
-        assert_eq!(client.call(Verb::Online), Outcome::done(), "twice is as good as once");
-        // A successor finds it without having been told.
+        assert_eq!(client.call(Verb::Online), Outcome::done(), "online is idempotent");
+        // A restarted monitor finds the address without any saved state.
         drop(client);
         let mut client = monitor(n1, address);
-        for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-            assert_eq!(client.call(look), Outcome::running());
+        for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+            assert_eq!(client.call(verb), Outcome::running());
         }
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         assert!(!holds(n1, address));
@@ -81,7 +81,7 @@ fn the_nodes_own_connections_keep_their_source_address_and_route() {
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         assert_eq!(way(), before, "without {address}");
     }
-    // Where the node has no address of its own in the network, the clustered one brings the route.
+    // If the node has no address of its own in the network, the virtual IP adds the route.
     let mut client = Client::start(n1);
     client.open("ip-address", &[("address", text("fd77::200/64")), ("interface", text("eth0"))]);
     assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
@@ -100,7 +100,7 @@ fn an_address_that_another_host_has_is_not_taken() {
         let outcome = client.call(Verb::Online);
         check_failed(&outcome, Failure::Conflict, &[&holder, "duplicate address", "eth0"]);
         assert!(!holds(n1, address));
-        // The same host as a member of the cluster, which is about to lose it.
+        // The same host is no conflict if it is a cluster member, which is about to lose the address.
         let members = format!("02:00:00:00:00:01,{holder}");
         assert_eq!(client.call_with(Verb::Online, &[("members", &members)]).0, Outcome::done());
         assert!(holds(n1, address));
@@ -116,7 +116,7 @@ fn neighbours_learn_at_once_where_an_address_is() {
         for owner in [n1, n2, n1] {
             let mut client = monitor(owner, address);
             assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
-            // The first packet makes the entry. From then on none is sent: only announcements change it.
+            // The first packet creates the entry. No more are sent, so only announcements can change it.
             if neighbour(n3, address).is_empty() {
                 says(n3, "bash", &["-c", &format!("echo >/dev/udp/{}/9", plain(address))]);
             }
@@ -153,8 +153,8 @@ fn an_address_that_another_program_removes_is_put_back_while_there_is_a_lease() 
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
         client.watch();
         assert_eq!(client.call(Verb::Probe), Outcome::running());
-        // As the daemon does with each lease.
-        let keep = |seconds: &str| {
+        // Set the address lifetime, as the daemon does at each lease renewal.
+        let set_lifetime = |seconds: &str| {
             let lifetime = ["valid_lft", seconds, "preferred_lft", "0"];
             says(
                 n1,
@@ -162,18 +162,18 @@ fn an_address_that_another_program_removes_is_put_back_while_there_is_a_lease() 
                 &[&["address", "change", address, "dev", "eth0", "nodad"], &lifetime[..]].concat(),
             );
         };
-        keep("600");
+        set_lifetime("600");
         says(n1, "ip", &["address", "del", address, "dev", "eth0"]);
         lab::eventually("the address", PATIENCE, || holds(n1, address));
         let shown = says(n1, "ip", &["address", "show", "dev", "eth0", "to", plain(address)]);
-        assert!(shown.contains("valid_lft 59"), "no longer than before: {shown}");
-        // What ends with its lease stays away.
-        keep("1");
+        assert!(shown.contains("valid_lft 59"), "the lifetime is not extended: {shown}");
+        // An address that expires with its lease is not restored.
+        set_lifetime("1");
         assert_eq!(client.change(), (Outcome::not_running(), NoticedBy::Event));
         assert!(!holds(n1, address));
-        // And so does what the cluster takes away.
+        // Nor is an address that the cluster removes.
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
-        keep("600");
+        set_lifetime("600");
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
     }
@@ -192,7 +192,7 @@ fn an_interface_set_down_is_noticed_by_the_kernels_word() {
     let (outcome, noticed_by) = client.change();
     check_failed(&outcome, Failure::Generic, &["10.99.0.200/24 is on eth0, but eth0 is down"]);
     assert_eq!(noticed_by, NoticedBy::Event);
-    // It cannot come online like that either.
+    // The address cannot come online while the interface is down.
     assert_eq!(client.call(Verb::Offline), Outcome::done());
     check_failed(&client.call(Verb::Online), Failure::Generic, &["ip link set eth0 up"]);
 }
@@ -216,18 +216,18 @@ fn an_address_without_an_interface_is_refused_with_what_there_is() {
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let n1 = &lab.hosts()[0];
     let mut client = monitor(n1, "192.0.2.9/24");
-    let there = ["no interface with an address in 192.0.2.0/24", "eth0 10.99.0.1/24", "eth1 10.99.1.1/24"];
+    let expected = ["no interface has an address in 192.0.2.0/24", "eth0 10.99.0.1/24", "eth1 10.99.1.1/24"];
     for verb in [Verb::Validate, Verb::Online] {
-        check_failed(&client.call(verb), Failure::Arguments, &there);
+        check_failed(&client.call(verb), Failure::Arguments, &expected);
     }
     let on = |interface| [("address", text("192.0.2.9/24")), ("interface", text(interface))];
     client.open("ip-address", &on("eth7"));
-    check_failed(&client.call(Verb::Online), Failure::Arguments, &["no interface `eth7`", "lo, eth"]);
-    // Where an interface is named, no network has to fit.
+    check_failed(&client.call(Verb::Online), Failure::Arguments, &["`eth7` does not exist", "lo, eth"]);
+    // With an explicit interface, no network has to match.
     client.open("ip-address", &on("eth1"));
     assert_eq!(client.call(Verb::Online), Outcome::done());
     assert!(says(n1, "ip", &["-o", "address", "show", "dev", "eth1"]).contains("192.0.2.9/24"));
-    // It is on an interface where it is not to be.
+    // The address is on another interface than the configured one.
     client.open("ip-address", &on("eth0"));
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());
 }
@@ -254,7 +254,7 @@ fn taking_one_address_away_leaves_the_others_of_its_network() {
     for client in [&mut first, &mut second] {
         assert_eq!(client.call_with(Verb::Online, PLANNED).0, Outcome::done());
     }
-    // The kernel counts the second as an appendix of the first.
+    // The kernel treats the second address as a secondary of the first.
     assert_eq!(first.call(Verb::Offline), Outcome::done());
     assert_eq!(second.call(Verb::Probe), Outcome::running());
 }

@@ -1,4 +1,4 @@
-//! `physical-disk`.
+//! `physical-disk`, tested with real file systems on loop devices.
 
 // needs-packages: resource-agents, e2fsprogs, xfsprogs, btrfs-progs, dosfstools
 
@@ -12,10 +12,10 @@ use std::process::{Child, Stdio};
 pub(crate) const IMAGE: &str = "/var/lib/disk.img";
 pub(crate) const POINT: &str = "/srv/data";
 
-/// A lab, if the programs are there that the test needs.
+/// Creates a lab, or skips the test if a required program or file system is missing.
 pub(crate) fn lab(test: &str, hosts: usize, programs: &[&str]) -> Option<Lab> {
     for program in programs {
-        if !["/usr/sbin", "/sbin"].iter().any(|folder| std::path::Path::new(folder).join(program).exists()) {
+        if !["/usr/sbin", "/sbin"].iter().any(|dir| std::path::Path::new(dir).join(program).exists()) {
             lab::skip(test, &format!("{program} is not installed"));
             return None;
         }
@@ -52,13 +52,13 @@ pub(crate) fn check_done(outcome: &Outcome) {
 }
 
 #[track_caller]
-pub(crate) fn check_failed(outcome: &Outcome, failure: Failure, says: &[&str]) {
+pub(crate) fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
     assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
     let all = format!("{}\n{}", outcome.text, outcome.output);
-    assert!(says.iter().all(|part| all.contains(part)), "{says:?} in: {all}");
+    assert!(expected.iter().all(|part| all.contains(part)), "{expected:?} in: {all}");
 }
 
-/// Loop devices are the whole machine's: one that a test attaches goes with this.
+/// A loop device that is detached on drop, because loop devices are global to the machine.
 pub(crate) struct Loop<'h>(&'h Host, pub(crate) String);
 
 impl<'h> Loop<'h> {
@@ -77,7 +77,7 @@ impl Drop for Loop<'_> {
     }
 }
 
-/// Loop devices over the image.
+/// Lists the loop devices attached to the image.
 fn loops(host: &Host) -> String {
     says(host, "losetup", &["--associated", IMAGE])
 }
@@ -87,7 +87,7 @@ fn a_disk_lives_its_whole_life() {
     let name = "a_disk_lives_its_whole_life";
     let all = ["ext4", "xfs", "btrfs", "vfat"].map(|kind| format!("mkfs.{kind}"));
     for program in &all {
-        // That of vfat is quiet by itself, and has no such option.
+        // `mkfs.vfat` is quiet by default and has no `-q` option.
         let mkfs = if program == "mkfs.vfat" { vec![program.as_str()] } else { vec![program, "-q"] };
         let mkfs = mkfs.as_slice();
         let Some(lab) = lab(name, 1, &[mkfs[0], "losetup"]) else { continue };
@@ -99,18 +99,18 @@ fn a_disk_lives_its_whole_life() {
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         let outcome = client.call(Verb::Online);
         check_done(&outcome);
-        assert!(outcome.text.contains("another machine"), "what cannot be known is said: {outcome:?}");
+        assert!(outcome.text.contains("another machine"), "the limitation is reported: {outcome:?}");
         says(n1, "sh", &["-c", "echo kept >/srv/data/file"]);
         check_done(&client.call(Verb::Online));
-        assert_eq!(loops(n1).lines().count(), 1, "twice is as good as once");
+        assert_eq!(loops(n1).lines().count(), 1, "online is idempotent");
         drop(client);
         let mut client = monitor(n1);
-        for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-            assert_eq!(client.call(look), Outcome::running(), "{look}");
+        for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+            assert_eq!(client.call(verb), Outcome::running(), "{verb}");
         }
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-        assert_eq!(loops(n1), "", "its loop device has gone with it");
+        assert_eq!(loops(n1), "", "the loop device is detached");
         check_done(&client.call(Verb::Online));
         assert_eq!(says(n1, "cat", &["/srv/data/file"]), "kept");
         assert_eq!(client.call(Verb::Terminate), Outcome::done());
@@ -127,15 +127,15 @@ fn options_reach_the_kernel_and_the_file_system() {
     let options = Value::List(["ro", "noexec", "errors=panic"].map(str::to_owned).to_vec());
     open(&mut client, IMAGE, &[("options", options), ("filesystem", text("ext4"))]);
     check_done(&client.call(Verb::Online));
-    let seen = says(n1, "findmnt", &["-no", "OPTIONS", POINT]);
-    assert!(["ro", "noexec", "errors=panic"].iter().all(|option| seen.contains(option)), "{seen}");
-    assert_eq!(client.call(Verb::IsAlive), Outcome::running(), "it is to be read-only");
+    let mount_options = says(n1, "findmnt", &["-no", "OPTIONS", POINT]);
+    assert!(["ro", "noexec", "errors=panic"].iter().all(|option| mount_options.contains(option)), "{mount_options}");
+    assert_eq!(client.call(Verb::IsAlive), Outcome::running(), "read-only is configured");
     check_done(&client.call(Verb::Offline));
-    // Read-only though it is not to be.
+    // Read-only although it is configured as writable.
     open(&mut client, IMAGE, &[]);
     check_done(&client.call(Verb::Online));
     says(n1, "mount", &["-o", "remount,ro", POINT]);
-    check_failed(&client.call(Verb::IsAlive), Failure::Generic, &["can only be read"]);
+    check_failed(&client.call(Verb::IsAlive), Failure::Generic, &["is read-only"]);
     check_done(&client.call(Verb::Offline));
 }
 
@@ -145,7 +145,7 @@ fn what_is_no_disk_or_holds_something_else_is_refused() {
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
     let mut client = Client::start(n1);
-    for (device, why) in [("/dev/disk/by-id/none", "there is no"), ("/dev/null", "neither a block device")] {
+    for (device, why) in [("/dev/disk/by-id/none", "cannot find"), ("/dev/null", "neither a block device")] {
         open(&mut client, device, &[]);
         for verb in [Verb::Validate, Verb::Online] {
             check_failed(&client.call(verb), Failure::Arguments, &[why]);
@@ -153,17 +153,17 @@ fn what_is_no_disk_or_holds_something_else_is_refused() {
     }
     says(n1, "truncate", &["-s", "1M", IMAGE]);
     open(&mut client, IMAGE, &[]);
-    check_failed(&client.call(Verb::Online), Failure::Arguments, &["no file system that is known"]);
+    check_failed(&client.call(Verb::Online), Failure::Arguments, &["unknown file system"]);
     make(n1, 16, &["mkfs.ext4", "-q"]);
     open(&mut client, IMAGE, &[("filesystem", text("xfs"))]);
-    check_failed(&client.call(Verb::Online), Failure::Arguments, &["holds ext4, not xfs"]);
+    check_failed(&client.call(Verb::Online), Failure::Arguments, &["contains ext4, not xfs"]);
     // Something else is mounted there.
     open(&mut client, IMAGE, &[]);
     says(n1, "mkdir", &["-p", POINT]);
     says(n1, "mount", &["-t", "tmpfs", "none", POINT]);
     check_failed(&client.call(Verb::Online), Failure::Arguments, &["is mounted at /srv/data"]);
     assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
-    assert_eq!(client.call(Verb::Offline), Outcome::done(), "it is not ours to unmount");
+    assert_eq!(client.call(Verb::Offline), Outcome::done(), "a foreign mount is left alone");
     says(n1, "mountpoint", &["-q", POINT]);
     assert_eq!(loops(n1), "");
 }
@@ -174,20 +174,20 @@ fn a_dirty_file_system_is_repaired_and_a_broken_one_refused() {
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "debugfs", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
     make(n1, 16, &["mkfs.ext4", "-q"]);
-    // A wrong count of free blocks, and errors noted: that is repaired without asking.
+    // A wrong free block count and the error flag are repaired automatically.
     says(n1, "debugfs", &["-w", "-R", "ssv free_blocks_count 1", IMAGE]);
     says(n1, "debugfs", &["-w", "-R", "ssv state 2", IMAGE]);
     let mut client = monitor(n1);
     let outcome = client.call(Verb::Online);
     check_done(&outcome);
-    assert!(outcome.text.contains("`e2fsck` repaired"), "what was done to the data is said: {outcome:?}");
+    assert!(outcome.text.contains("`e2fsck` repaired"), "the repair is reported: {outcome:?}");
     check_done(&client.call(Verb::Offline));
     says(n1, "e2fsck", &["-f", "-n", IMAGE]);
-    // An inode that two folders claim, or a root that is no folder, is not.
+    // An inode that two directories claim, or a root that is not a directory, is not.
     says(n1, "debugfs", &["-w", "-R", "clri <2>", IMAGE]);
     says(n1, "debugfs", &["-w", "-R", "ssv state 2", IMAGE]);
     let outcome = client.call(Verb::Online);
-    check_failed(&outcome, Failure::Corrupt, &["the check of", "exit code", "e2fsck", "UNEXPECTED"]);
+    check_failed(&outcome, Failure::Corrupt, &["check of", "exit code", "e2fsck", "UNEXPECTED"]);
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());
 }
 
@@ -197,29 +197,29 @@ fn a_disk_mounted_at_another_place_is_refused() {
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
     make(n1, 16, &["mkfs.ext4", "-q"]);
-    let shown = Loop::over(n1, IMAGE);
+    let loop_device = Loop::over(n1, IMAGE);
     says(n1, "mkdir", &["-p", "/mnt/other"]);
-    says(n1, "mount", &[&shown.1, "/mnt/other"]);
+    says(n1, "mount", &[&loop_device.1, "/mnt/other"]);
     let mut client = Client::start(n1);
     // By its image, and by its device.
-    for device in [IMAGE, &shown.1] {
+    for device in [IMAGE, &loop_device.1] {
         open(&mut client, device, &[]);
-        check_failed(&client.call(Verb::Online), Failure::Generic, &["is mounted at /mnt/other already"]);
+        check_failed(&client.call(Verb::Online), Failure::Generic, &["is already mounted at /mnt/other"]);
     }
-    // Where only another mount namespace sees it.
+    // Mounted only in another mount namespace.
     says(n1, "umount", &["/mnt/other"]);
-    let private = format!("mount --make-rprivate / && mount {} /mnt/other && echo && sleep 1000", shown.1);
+    let private = format!("mount --make-rprivate / && mount {} /mnt/other && echo && sleep 1000", loop_device.1);
     let private = n1.command("unshare").args(["-m", "sh", "-c", &private]).stdout(Stdio::piped());
     let mut private = Ended(private.spawn().unwrap());
     std::io::Read::read_exact(private.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
     check_failed(
         &client.call(Verb::Online),
         Failure::Generic,
-        &["mounted at /mnt/other already, as process"],
+        &["already mounted at /mnt/other in the mount namespace of process"],
     );
 }
 
-/// A program that is not to outlive its test.
+/// A child process that is killed on drop.
 struct Ended(Child);
 
 impl Drop for Ended {
@@ -241,7 +241,7 @@ fn users_are_ended_and_named() {
         let child = n1.command("sh").args(["-c", script]).stdout(Stdio::null()).spawn();
         Ended(child.unwrap())
     };
-    let _in_folder = start("cd /srv/data && exec sleep 1000");
+    let _in_dir = start("cd /srv/data && exec sleep 1000");
     let _open = start("exec sleep 1001 3>/srv/data/open");
     let _program = start("exec /srv/data/runs 1002");
     let _stubborn = start("trap '' TERM; exec 3>/srv/data/held; while :; do sleep 0.1; done");
@@ -273,13 +273,13 @@ fn a_disk_that_was_detached_while_in_use_is_stopped_only_when_its_users_have_end
     make(n1, 16, &["mkfs.ext4", "-q"]);
     let mut client = Client::start(n1);
     for is_image in [true, false] {
-        let shown = (!is_image).then(|| Loop::over(n1, IMAGE));
-        open(&mut client, shown.as_ref().map_or(IMAGE, |shown| &shown.1), &[]);
+        let loop_device = (!is_image).then(|| Loop::over(n1, IMAGE));
+        open(&mut client, loop_device.as_ref().map_or(IMAGE, |loop_device| &loop_device.1), &[]);
         check_done(&client.call(Verb::Online));
         let _user = started(n1, "exec 3>/srv/data/log; echo $$; exec sleep 1000");
         says(n1, "umount", &["--lazy", POINT]);
-        for look in [Verb::Probe, Verb::LooksAlive] {
-            check_failed(&client.call(look), Failure::Generic, &["mounted nowhere any more", "(sleep)"]);
+        for verb in [Verb::Probe, Verb::LooksAlive] {
+            check_failed(&client.call(verb), Failure::Generic, &["is no longer mounted", "(sleep)"]);
         }
         let outcome = client.call(Verb::Offline);
         check_done(&outcome);
@@ -296,8 +296,8 @@ fn the_agent_filesystem_is_not_believed_while_a_container_still_has_the_disk_mou
     make(n1, 16, &["mkfs.ext4", "-q"]);
     let disk = Loop::over(n1, IMAGE);
     let mut client = Client::start(n1);
-    let given = [("device", text(&disk.1)), ("directory", text(POINT)), ("fstype", text("ext4"))];
-    client.open("ocf:heartbeat:Filesystem", &given);
+    let parameters = [("device", text(&disk.1)), ("directory", text(POINT)), ("fstype", text("ext4"))];
+    client.open("ocf:heartbeat:Filesystem", &parameters);
     check_done(&client.call(Verb::Online));
     let container =
         started(n1, "exec unshare --mount --propagation private sh -c 'echo $$; exec sleep 1000'");
@@ -338,12 +338,12 @@ fn a_disk_that_a_program_writes_to_directly_is_not_stopped() {
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
     make(n1, 16, &["mkfs.ext4", "-q"]);
-    let shown = Loop::over(n1, IMAGE);
+    let loop_device = Loop::over(n1, IMAGE);
     let mut client = Client::start(n1);
-    open(&mut client, &shown.1, &[]);
-    let reader = started(n1, &format!("exec 3<{}; echo $$; exec sleep 1000", shown.1));
-    assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "who only reads harms nobody");
-    let writer = started(n1, &format!("exec 3<>{}; echo $$; exec sleep 1000", shown.1));
+    open(&mut client, &loop_device.1, &[]);
+    let reader = started(n1, &format!("exec 3<{}; echo $$; exec sleep 1000", loop_device.1));
+    assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "a reader is harmless");
+    let writer = started(n1, &format!("exec 3<>{}; echo $$; exec sleep 1000", loop_device.1));
     for call in [Verb::Probe, Verb::Offline] {
         check_failed(&client.call(call), Failure::Generic, &["open for writing", "(sleep)"]);
     }
@@ -365,7 +365,7 @@ fn a_mount_within_the_disk_is_named_and_left_alone() {
     check_failed(
         &client.call(Verb::Offline),
         Failure::Generic,
-        &["/srv/data/inner is mounted within /srv/data"],
+        &["/srv/data/inner is mounted below /srv/data"],
     );
     says(n1, "umount", &["/srv/data/inner"]);
     check_done(&client.call(Verb::Offline));
@@ -376,21 +376,21 @@ fn a_file_system_that_another_machine_has_mounted_is_refused_where_it_tells() {
     let name = "a_file_system_that_another_machine_has_mounted_is_refused_where_it_tells";
     let Some(lab) = lab(name, 2, &["mkfs.ext4", "losetup"]) else { return };
     let [n1, n2] = lab.hosts() else { unreachable!("two were asked for") };
-    let folder = tempfile::tempdir().unwrap();
-    let image = folder.path().join("image");
+    let dir = tempfile::tempdir().unwrap();
+    let image = dir.path().join("image");
     let image = image.to_str().unwrap();
     std::fs::File::create(image).unwrap().set_len(16 << 20).unwrap();
     let mkfs = ["-q", "-O", "mmp", "-E", "mmp_update_interval=1", image];
     assert!(std::process::Command::new("mkfs.ext4").args(mkfs).status().unwrap().success());
-    // A loop device each, as machines have a disk each that is one: the kernel sees several file systems.
+    // One loop device per host, like machines that share a disk: the kernel sees separate file systems.
     let [one, two, three] = [(); 3].map(|()| Shared::over(image));
     let unchecked = [("check", Value::Flag(false))];
     let (mut first, mut second) = (Client::start(n1), Client::start(n2));
     open(&mut first, &one.0, &unchecked);
     let outcome = first.call(Verb::Online);
     check_done(&outcome);
-    assert_eq!(outcome.text, "", "this one knows");
-    // It takes eleven seconds, the kernel's least, to find out whether the other one is alive.
+    assert_eq!(outcome.text, "", "no warning, because MMP detects other machines");
+    // Detecting whether the other machine is alive takes 11 s, the kernel's minimum.
     std::thread::scope(|scope| {
         scope.spawn(|| {
             open(&mut second, &two.0, &[]);
@@ -407,7 +407,7 @@ fn a_file_system_that_another_machine_has_mounted_is_refused_where_it_tells() {
     check_done(&second.call(Verb::Offline));
 }
 
-/// A disk that several hosts have.
+/// A loop device that stands for one host's path to a shared disk.
 struct Shared(String);
 
 impl Shared {

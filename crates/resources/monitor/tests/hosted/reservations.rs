@@ -1,5 +1,5 @@
-//! Reservations of a `physical-disk` that two nodes share: both are hosts of one machine, and each has a way of its own
-//! to the disk. All in one test, because the machine has one SCSI target (`scsi_target.rs`).
+//! SCSI reservations of a `physical-disk` that two nodes share. Both are hosts on one machine, each with its own path
+//! to the disk. All scenarios are in one test, because the machine has one SCSI target (`scsi_target.rs`).
 
 use crate::client::{Client, says, text};
 use crate::physical_disk::{IMAGE, Loop, check_done, check_failed, lab, make, open};
@@ -13,7 +13,7 @@ use std::path::Path;
 
 const RESERVED: &str = "reserved for this node";
 
-/// Both nodes, in a cluster that takes reservations.
+/// A cluster of both nodes that uses reservations.
 fn cluster() -> Cluster {
     let nodes = [(1, "n1"), (2, "n2")];
     let nodes = nodes.map(|(number, name)| ClusterNode { name: name.to_owned(), online: true, number });
@@ -27,7 +27,7 @@ fn monitor(host: &Host, device: &str, reservation: &str) -> Client {
     client
 }
 
-/// Whether a node can write to the end of the disk, past its file system's cache.
+/// Whether a node can write to the last block of the disk, bypassing the page cache.
 fn can_write(host: &Host, device: &str) -> bool {
     let to = format!("of={device}");
     let arguments = ["if=/dev/zero", &to, "bs=4096", "count=1", "seek=16383", "oflag=direct", "conv=notrunc"];
@@ -52,9 +52,9 @@ fn a_disk_that_cannot_be_reserved_is_mounted_and_says_so() {
     let Some(lab) = lab(name, 1, &["mkfs.ext4", "losetup"]) else { return };
     let n1 = &lab.hosts()[0];
     make(n1, 16, &["mkfs.ext4", "-q"]);
-    for (is_image, why) in [(true, "it is an image file"), (false, "its driver sends no SCSI commands")] {
-        let shown = (!is_image).then(|| Loop::over(n1, IMAGE));
-        let mut client = monitor(n1, shown.as_ref().map_or(IMAGE, |shown| &shown.1), "auto");
+    for (is_image, why) in [(true, "the device is an image file"), (false, "the device driver does not support SCSI")] {
+        let loop_device = (!is_image).then(|| Loop::over(n1, IMAGE));
+        let mut client = monitor(n1, loop_device.as_ref().map_or(IMAGE, |loop_device| &loop_device.1), "auto");
         for verb in [Verb::Online, Verb::Probe] {
             let outcome = client.call(verb);
             assert!(outcome.is_good(), "{outcome:?}");
@@ -63,7 +63,7 @@ fn a_disk_that_cannot_be_reserved_is_mounted_and_says_so() {
         check_done(&client.call(Verb::Offline));
     }
     let mut client = monitor(n1, IMAGE, "always");
-    check_failed(&client.call(Verb::Online), Failure::NotConfigured, &["neither \"auto\" nor \"off\""]);
+    check_failed(&client.call(Verb::Online), Failure::NotConfigured, &["must be \"auto\" or \"off\""]);
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn only_the_node_that_has_a_shared_disk_mounted_can_write_to_it() {
     let [at_n1, at_n2] = disk.each_ref().map(String::as_str);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(changes_only_what_was_read([at_n1, at_n2]));
-    // The last block is left out, so that writing to it harms nothing.
+    // The file system excludes the last block, so that writing to it is harmless.
     says(n1, "mkfs.ext4", &["-q", at_n1, "60M"]);
     let (mut first, mut second) = (monitor(n1, at_n1, "auto"), monitor(n2, at_n2, "auto"));
     assert!(can_write(n1, at_n1) && can_write(n2, at_n2));
@@ -86,7 +86,7 @@ fn only_the_node_that_has_a_shared_disk_mounted_can_write_to_it() {
     is_taken_over(&mut first, &mut second, n1, at_n1);
     assert!(!can_write(n1, at_n1) && can_write(n2, at_n2));
     assert_eq!(says(n2, "cat", &["/srv/data/file"]), "kept");
-    // The loser stops, and the winner keeps the disk.
+    // The former owner stops, and the new owner keeps the disk.
     assert!(first.call(Verb::Terminate).is_good());
     check_reserved(&mut second);
     check_done(&second.call(Verb::Offline));
@@ -98,17 +98,17 @@ fn only_the_node_that_has_a_shared_disk_mounted_can_write_to_it() {
     removes_what_is_left_when_switched_off(&mut first, n2, at_n1, at_n2);
 }
 
-/// The first node hears nothing of it, as if it were cut off: only its disk tells.
+/// The first node is not notified, as if it were partitioned: it learns of the takeover only from the disk.
 fn is_taken_over(first: &mut Client, second: &mut Client, n1: &Host, at_n1: &str) {
     check_reserved(second);
-    for look in [Verb::LooksAlive, Verb::IsAlive] {
-        check_failed(&first.call(look), Failure::Generic, &[at_n1, "n2 has taken it"]);
+    for verb in [Verb::LooksAlive, Verb::IsAlive] {
+        check_failed(&first.call(verb), Failure::Generic, &[at_n1, "n2 has taken it"]);
     }
     let write = "echo lost >/srv/data/file && sync /srv/data/file";
     assert!(!n1.command("sh").args(["-c", write]).output().unwrap().status.success());
 }
 
-/// It was mounted while a member still ran the first release, which takes no reservations.
+/// The disk was mounted while a member still ran the first release, which does not use reservations.
 fn is_reserved_while_mounted(n1: &Host, at_n1: &str) {
     let mut client = Client::start(n1);
     open(&mut client, at_n1, &[]);
@@ -120,12 +120,12 @@ fn is_reserved_while_mounted(n1: &Host, at_n1: &str) {
     check_done(&client.call(Verb::Offline));
 }
 
-/// Another node had the disk meanwhile and has left it, or an administrator has removed the reservation.
+/// Another node has taken and released the disk meanwhile, or an administrator has removed the reservation.
 fn loses_its_reservation(first: &mut Client, at_n1: &str) {
     check_reserved(first);
     let own = registrations(at_n1).holder.unwrap().key;
     SharedDisk::open(Path::new(at_n1)).unwrap().release(own).unwrap();
-    check_failed(&first.call(Verb::LooksAlive), Failure::Generic, &["not reserved for this node any more"]);
+    check_failed(&first.call(Verb::LooksAlive), Failure::Generic, &["no longer reserved for this node"]);
     check_done(&first.call(Verb::Offline));
     check_reserved(first);
     check_done(&first.call(Verb::Offline));
@@ -137,14 +137,14 @@ fn leaves_a_foreign_reservation(first: &mut Client, at_n1: &str, at_n2: &str) {
     check_failed(
         &first.call(Verb::Online),
         Failure::Generic,
-        &["with the key 0x9", "none of this cluster's"],
+        &["with the key 0x9", "does not belong to this cluster"],
     );
     assert_eq!(first.call(Verb::Probe).verdict, Verdict::NotRunning);
     assert_eq!(registrations(at_n1).holder.map(|holder| holder.key), Some(foreign));
     elsewhere.release(foreign).unwrap();
 }
 
-/// A node that ended without stopping anything leaves its reservation behind.
+/// A node that crashed without stopping its resources leaves its reservation behind.
 fn removes_what_is_left_when_switched_off(first: &mut Client, n2: &Host, at_n1: &str, at_n2: &str) {
     check_reserved(first);
     assert!(!can_write(n2, at_n2));
@@ -157,7 +157,7 @@ fn removes_what_is_left_when_switched_off(first: &mut Client, n2: &Host, at_n1: 
     assert!(first.call(Verb::Terminate).is_good());
 }
 
-/// Two nodes take turns in changing a record on the disk that they share.
+/// Two nodes take turns at updating a record on their shared disk with compare-and-swap.
 async fn changes_only_what_was_read(devices: [&str; 2]) {
     let deadline = || tokio::time::Instant::now() + std::time::Duration::from_secs(30);
     let open =

@@ -1,7 +1,7 @@
-//! A shared disk of the kernel's own iSCSI target, and a session with it for each of two initiators, all on loopback.
+//! A shared disk on the kernel's iSCSI target, with one session for each of two initiators, all over loopback.
 //!
-//! Nothing is taken down, so that only guests that end with their tests may run this: `cargo xtask kernels`. The target
-//! `tcm_loop`, which needs no sessions, hangs for ever when it is told to preempt and abort (seen with Linux 6.1).
+//! Nothing is torn down, so only disposable guests may run this: `cargo xtask kernels`. The `tcm_loop` target needs no
+//! sessions, but hangs forever on PREEMPT AND ABORT (seen with Linux 6.1).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,14 +12,14 @@ use std::time::Duration;
 
 const CONFIG: &str = "/sys/kernel/config/target";
 
-/// The folder in which the target keeps registrations over a power cut. A registration fails without it.
+/// The directory in which the target persists registrations across a power loss. Registration fails without it.
 const REGISTRATIONS: &str = "/var/target/pr";
 
-/// The names of both initiators. `iscsistart` starts one session with a target, so each has a target of its name, and
-/// both targets show the same disk.
+/// The names of the two initiators. `iscsistart` starts only one session per target, so each initiator has a target of
+/// the same name, and both targets export the same disk.
 const NAMES: [&str; 2] = ["iqn.2026-01.test.steadfast:n1", "iqn.2026-01.test.steadfast:n2"];
 
-/// Makes a disk of so many MiB that two nodes share, and returns its path at each of them, such as `/dev/sda`.
+/// Creates a disk of `size_mib` MiB that two nodes share, and returns its path on each, such as `/dev/sda`.
 pub(crate) fn make_shared_disk(size_mib: u64) -> [String; 2] {
     fs::create_dir_all(REGISTRATIONS).unwrap();
     let store = Path::new(CONFIG).join("core/fileio_0/disk");
@@ -34,7 +34,7 @@ pub(crate) fn make_shared_disk(size_mib: u64) -> [String; 2] {
     })
 }
 
-/// Shows the disk to the initiator of this name alone.
+/// Exports the disk to the named initiator only.
 fn export(store: &Path, name: &str) {
     let group = Path::new(CONFIG).join("iscsi").join(name).join("tpgt_1");
     let unit = group.join("lun/lun_0");

@@ -34,9 +34,9 @@ fn monitor(host: &Host, unit: &str) -> Client {
 }
 
 #[track_caller]
-fn check_failed(outcome: &Outcome, failure: Failure, says: &[&str]) {
+fn check_failed(outcome: &Outcome, failure: Failure, expected: &[&str]) {
     assert_eq!(outcome.verdict, Verdict::Failed { failure }, "{outcome}");
-    assert!(says.iter().all(|part| outcome.text.contains(part)), "{says:?} in: {}", outcome.text);
+    assert!(expected.iter().all(|part| outcome.text.contains(part)), "{expected:?} in: {}", outcome.text);
 }
 
 const SLEEPER: &str = "[Service]\nExecStart=/bin/sleep infinity\n";
@@ -52,18 +52,18 @@ fn a_unit_lives_its_whole_life_also_in_other_hands() {
         let mut client = monitor(n1, unit);
         assert_eq!(client.call(Verb::Validate), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-        assert_eq!(client.call(Verb::Offline), Outcome::done(), "of what does not run it is done at once");
+        assert_eq!(client.call(Verb::Offline), Outcome::done(), "offline succeeds if already stopped");
         assert_eq!(client.call(Verb::Online), Outcome::done());
-        assert_eq!(client.call(Verb::Online), Outcome::done(), "twice is as good as once");
+        assert_eq!(client.call(Verb::Online), Outcome::done(), "online is idempotent");
         drop(client);
         let mut client = monitor(n1, unit);
-        for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-            assert_eq!(client.call(look), Outcome::running());
+        for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+            assert_eq!(client.call(verb), Outcome::running());
         }
         assert_eq!(client.call(Verb::Offline), Outcome::done());
         assert_eq!(client.call(Verb::Probe), Outcome::not_running());
         says(n1, "systemctl", &["start", unit]);
-        assert_eq!(client.call(Verb::Probe), Outcome::running(), "whoever started it");
+        assert_eq!(client.call(Verb::Probe), Outcome::running(), "a manual start is detected");
         assert_eq!(client.call(Verb::Terminate), Outcome::done());
         assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
     }
@@ -87,14 +87,14 @@ fn units_that_cannot_be_run_are_told_by_name_and_reason() {
     })
     .unwrap();
     says(n1, "systemctl", &["daemon-reload"]);
-    for (unit, failure, words) in [
-        ("nowhere", Failure::NotInstalled, ["nowhere.service", "no unit"]),
+    for (unit, failure, expected) in [
+        ("nowhere", Failure::NotInstalled, ["nowhere.service", "does not exist"]),
         ("hidden", Failure::Arguments, ["hidden.service", "masked"]),
         ("bad", Failure::Arguments, ["bad.service", "bad-setting"]),
         ("over", Failure::Arguments, ["over.service", "RemainAfterExit"]),
     ] {
         let mut client = monitor(n1, unit);
-        check_failed(&client.call(Verb::Validate), failure, &words);
+        check_failed(&client.call(Verb::Validate), failure, &expected);
         assert!(!client.call(Verb::Online).is_good(), "{unit}");
     }
     let mut client = monitor(n1, "fails");
@@ -118,13 +118,13 @@ fn who_else_would_start_a_unit_is_told_and_is_no_error() {
     let n1 = &lab.hosts()[0];
     assert_eq!(monitor(n1, "alone").call(Verb::Validate), Outcome::done());
     says(n1, "systemctl", &["start", "puller.service", "asked.socket"]);
-    for (unit, words) in [
-        ("pulled", ["pulled.service is started with puller.service", "list-dependencies --reverse"]),
-        ("asked", ["asked.service is started by asked.socket", "`systemctl disable --now asked.socket`"]),
+    for (unit, expected) in [
+        ("pulled", ["pulled.service is also started with puller.service", "list-dependencies --reverse"]),
+        ("asked", ["asked.service is also started by asked.socket", "`systemctl disable --now asked.socket`"]),
     ] {
-        let told = monitor(n1, unit).call(Verb::Validate);
-        assert_eq!(told.verdict, Verdict::Done, "{told}");
-        assert!(words.iter().all(|part| told.text.contains(part)), "{unit}: {told:?}");
+        let outcome = monitor(n1, unit).call(Verb::Validate);
+        assert_eq!(outcome.verdict, Verdict::Done, "{outcome}");
+        assert!(expected.iter().all(|part| outcome.text.contains(part)), "{unit}: {outcome:?}");
     }
 }
 
@@ -161,7 +161,7 @@ fn a_unit_that_is_killed_or_restarted_is_noticed_also_across_a_reexec_of_systemd
         let (outcome, noticed_by) = client.change();
         assert_eq!(noticed_by, NoticedBy::Event);
         check_failed(&outcome, Failure::Generic, &[unit, "signal 9"]);
-        assert_eq!(client.call(Verb::Online), Outcome::done(), "and is started again");
+        assert_eq!(client.call(Verb::Online), Outcome::done(), "the unit can be started again");
         assert_eq!(client.call(Verb::Offline), Outcome::done());
     }
 }
@@ -176,11 +176,11 @@ fn a_unit_that_hangs_is_left_at_the_deadline_and_ended_by_force() {
     let soon = Duration::from_secs(1);
     let mut client = monitor(n1, "stuck");
     assert_eq!(client.call(Verb::Online), Outcome::done());
-    // Once it ignores the signal.
+    // Wait until the shell ignores SIGTERM.
     lab::eventually("the shell's child", PATIENCE, || {
-        // Its answer is the number that it would print.
-        let asked = n1.command("pgrep").args(["-x", "sleep"]).stdout(Stdio::null()).status();
-        asked.is_ok_and(|status| status.success())
+        // Only the exit status is needed, not the PID that `pgrep` prints.
+        let pgrep = n1.command("pgrep").args(["-x", "sleep"]).stdout(Stdio::null()).status();
+        pgrep.is_ok_and(|status| status.success())
     });
     check_failed(&client.call_within(Verb::Offline, soon), Failure::TimedOut, &["stuck.service"]);
     assert_eq!(client.call(Verb::Terminate), Outcome::done());
@@ -188,7 +188,7 @@ fn a_unit_that_hangs_is_left_at_the_deadline_and_ended_by_force() {
 
     let mut client = monitor(n1, "slow");
     check_failed(&client.call_within(Verb::Online, soon), Failure::TimedOut, &["slow.service"]);
-    // What nobody waits for any more does not come up later.
+    // A start that timed out does not complete later.
     assert_eq!(client.call(Verb::Probe).verdict, Verdict::NotRunning);
 }
 
@@ -202,18 +202,18 @@ fn a_clustered_unit_is_started_by_the_cluster_alone_until_the_cluster_has_it_no_
     let mut client = Client::start(n1);
     client.open_reserved("systemd:sleeper");
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-    // At boot, by another unit, by hand.
+    // Start it as a dependency of another unit, as at boot, and manually.
     says(n1, "systemctl", &["start", "puller.service", "sleeper.service"]);
-    assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "nobody permitted it");
+    assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "the cluster did not permit the start");
     assert_eq!(client.call(Verb::Validate), Outcome::done());
     assert_eq!(client.call(Verb::Online), Outcome::done());
     assert_eq!(client.call(Verb::Probe), Outcome::running());
     assert_eq!(client.call(Verb::Offline), Outcome::done());
     says(n1, "systemctl", &["start", "sleeper.service"]);
-    assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "the permission has ended");
+    assert_eq!(client.call(Verb::Probe), Outcome::not_running(), "the permission was revoked");
 
     client.close();
-    lab::eventually("systemd to ask for no permission any more", PATIENCE, || {
+    lab::eventually("systemd starts the unit without permission", PATIENCE, || {
         says(n1, "systemctl", &["start", "sleeper.service"]);
         let active = n1.command("systemctl").args(["is-active", "--quiet", "sleeper.service"]).status();
         active.is_ok_and(|status| status.success())

@@ -1,4 +1,4 @@
-//! The agents of Debian's `resource-agents`, unmodified: those that need nothing but themselves.
+//! The unmodified agents of Debian's `resource-agents` that need no other software.
 
 // needs-packages: resource-agents
 
@@ -15,7 +15,7 @@ fn root() -> PathBuf {
     std::env::var_os("STEADFAST_OCF_ROOT").map_or_else(|| "/usr/lib/ocf".into(), PathBuf::from)
 }
 
-/// Whether the agents are here; otherwise the test is skipped by name.
+/// Whether the agents are installed. If not, records the test as skipped.
 pub(super) fn installed(test: &str) -> bool {
     let installed = root().join("resource.d/heartbeat/Dummy").exists() && tools().exists();
     if !installed {
@@ -33,23 +33,23 @@ fn all_that_debian_ships_are_listed_and_their_metadata_parses() {
     with_monitor(registry(&root(), state.path()), async |mut daemon| {
         daemon.say(&ToMonitor::List).await;
         let types = daemon
-            .hear(|said| match said {
+            .hear(|message| match message {
                 FromMonitor::Types { types } => Some(types.clone()),
                 _ => None,
             })
             .await;
         assert!(types.len() >= 100, "only {} agents", types.len());
         let mut broken = Vec::new();
-        for standing in &types {
-            match describe(&mut daemon, standing.name.as_str()).await {
-                Ok(it) => {
-                    assert!(it.verbs.contains_key(&Verb::Online) && it.verbs.contains_key(&Verb::Probe));
-                    // What an agent has as its default must pass our own check.
-                    let defaults = it.parameters.iter().filter_map(|parameter| {
+        for entry in &types {
+            match describe(&mut daemon, entry.name.as_str()).await {
+                Ok(description) => {
+                    assert!(description.verbs.contains_key(&Verb::Online) && description.verbs.contains_key(&Verb::Probe));
+                    // An agent's default values must pass our own validation.
+                    let defaults = description.parameters.iter().filter_map(|parameter| {
                         let default = parameter.default.clone()?;
                         Some((parameter.name.clone(), model::desired::Value::Text(default)))
                     });
-                    let problems = it.check(&defaults.collect());
+                    let problems = description.check(&defaults.collect());
                     let missing = |problem: &&resource_api::ParameterProblem| {
                         !matches!(problem, resource_api::ParameterProblem::Missing { .. })
                     };
@@ -69,15 +69,15 @@ fn what_is_said_of_well_known_agents_is_what_they_say() {
     }
     let state = tempfile::tempdir().unwrap();
     with_monitor(registry(&root(), state.path()), async |mut daemon| {
-        let it = describe(&mut daemon, "ocf:heartbeat:IPaddr2").await.unwrap();
-        let find = |name: &str| it.parameters.iter().find(|parameter| parameter.name == name).unwrap();
+        let description = describe(&mut daemon, "ocf:heartbeat:IPaddr2").await.unwrap();
+        let find = |name: &str| description.parameters.iter().find(|parameter| parameter.name == name).unwrap();
         assert!(find("ip").required && find("ip").unique && find("cidr_netmask").kind == Kind::Text);
         assert_eq!(find("arp_count").kind, Kind::Number);
-        assert_eq!(it.verbs[&Verb::Online], Some(20_000));
-        let it = describe(&mut daemon, "ocf:heartbeat:VirtualDomain").await.unwrap();
-        assert!(it.verbs.contains_key(&Verb::MigrateTo) && it.verbs.contains_key(&Verb::MigrateFrom));
-        let it = describe(&mut daemon, "ocf:heartbeat:pgsql").await.unwrap();
-        assert!(it.promotable && it.verbs.contains_key(&Verb::Notify));
+        assert_eq!(description.verbs[&Verb::Online], Some(20_000));
+        let description = describe(&mut daemon, "ocf:heartbeat:VirtualDomain").await.unwrap();
+        assert!(description.verbs.contains_key(&Verb::MigrateTo) && description.verbs.contains_key(&Verb::MigrateFrom));
+        let description = describe(&mut daemon, "ocf:heartbeat:pgsql").await.unwrap();
+        assert!(description.promotable && description.verbs.contains_key(&Verb::Notify));
         open(&mut daemon, "vm", "ocf:heartbeat:VirtualDomain", &[("confg", "/x")]).await;
         let outcome = daemon.call("vm", Verb::Validate).await;
         assert_eq!(failure(&outcome), Some(Failure::NotConfigured));
@@ -92,14 +92,14 @@ fn dummy_lives_its_life() {
         return;
     }
     let state = tempfile::tempdir().unwrap();
-    // As on a machine that has just started: the folder that agents need is not there.
+    // As after a reboot, the state directory that agents need does not exist.
     let rsctmp = state.path().join("resource-agents");
     with_monitor(registry(&root(), &rsctmp), async |mut daemon| {
         open(&mut daemon, "dummy", "ocf:heartbeat:Dummy", &[]).await;
         assert_eq!(daemon.call("dummy", Verb::Probe).await.verdict, Verdict::NotRunning);
         assert_eq!(daemon.call("dummy", Verb::Validate).await.verdict, Verdict::Done);
         assert_eq!(daemon.call("dummy", Verb::Online).await.verdict, Verdict::Done);
-        assert!(rsctmp.join("Dummy-g.dummy.state").exists(), "its state is where it was told");
+        assert!(rsctmp.join("Dummy-g.dummy.state").exists(), "the agent uses the given state directory");
         assert_eq!(daemon.call("dummy", Verb::LooksAlive).await, Outcome::running());
         assert_eq!(daemon.call("dummy", Verb::IsAlive).await, Outcome::running());
         std::fs::remove_file(rsctmp.join("Dummy-g.dummy.state")).unwrap();
@@ -133,7 +133,7 @@ fn stateful_is_promoted_and_demoted_and_rates_itself() {
         assert_eq!(daemon.call("stateful", Verb::Demote).await.verdict, Verdict::Done);
         assert_eq!(daemon.call("stateful", Verb::IsAlive).await.verdict, running(Role::Replica));
         assert_eq!(daemon.call("stateful", Verb::Offline).await.verdict, Verdict::Done);
-        // 5 after the demotion, then nothing.
+        // The score is 5 after the demotion, and is deleted by the stop.
         assert_eq!(score(&mut daemon, "stateful").await, Some(5));
         assert_eq!(score(&mut daemon, "stateful").await, None);
         assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, Verdict::NotRunning);
@@ -163,40 +163,40 @@ fn an_agent_that_runs_when_its_monitor_is_killed_is_ended_before_the_next_is_ask
     if !installed("an_agent_that_runs_when_its_monitor_is_killed_is_ended_before_the_next_is_asked") {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let place = Place { node: "n1".to_owned(), run_dir: folder.path().to_owned(), cgroup: None };
+    let dir = tempfile::tempdir().unwrap();
+    let place = Place { node: "n1".to_owned(), run_dir: dir.path().to_owned(), cgroup: None };
     let start = || {
         let (ours, theirs) = UnixStream::pair().unwrap();
         (std::process::Command::new(tools()).stdin(OwnedFd::from(theirs)).spawn().unwrap(), ours)
     };
-    // Its state is where all agents of a machine keep theirs, also what an earlier test left behind.
+    // The agent's state is in the machine-wide directory, which may hold leftovers of an earlier test.
     let name = format!("flight-{}", std::process::id());
     let name = name.as_str();
-    let run = folder.path().join(format!("ocf/runs/g+{name}"));
+    let run = dir.path().join(format!("ocf/runs/g+{name}"));
     let running = process::Mark::new([("STEADFAST_RUN".into(), run.into())]);
     let asleep = || {
         let line = |pid| std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        running.find().iter().any(|one| line(one.pid).ends_with(b"\x001000\0"))
+        running.find().iter().any(|identity| line(identity.pid).ends_with(b"\x001000\0"))
     };
     let slow = [("startdelay", "1000"), ("stopdelay", "0"), ("mondelay", "0")];
     let (mut first, ours) = start();
     with_process(place.clone(), ours, async |mut daemon| {
         open(&mut daemon, name, "ocf:heartbeat:Delay", &slow).await;
         daemon.ask(name, Verb::Online, PATIENCE).await;
-        // The agent, and the `sleep` that it waits for.
+        // Wait for the agent's `sleep` child to run.
         while !asleep() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
         first.kill().unwrap();
     });
     first.wait().unwrap();
-    assert!(asleep(), "it goes on without its monitor");
+    assert!(asleep(), "the agent outlives its monitor");
     let (mut second, ours) = start();
     with_process(place, ours, async |mut daemon| {
         open(&mut daemon, name, "ocf:heartbeat:Delay", &slow).await;
-        // This agent notes that it runs before it does its work.
+        // This agent records that it is running before it sleeps.
         assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Outcome::running().verdict);
-        assert!(running.find().is_empty(), "nobody starts beside the look");
+        assert!(running.find().is_empty(), "the old agent is killed before the probe");
         assert_eq!(daemon.call(name, Verb::Offline).await.verdict, Verdict::Done);
     });
     second.wait().unwrap();

@@ -1,4 +1,4 @@
-//! Agents of a test's own: a folder like `/usr/lib/ocf`, and scripts in it.
+//! Scripted agents for tests, in a directory laid out like `/usr/lib/ocf`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,12 +20,12 @@ impl Scripts {
         self.0.path().join("state")
     }
 
-    /// An agent `ocf:test:NAME` that prints this as its metadata, and does this for other actions, which
-    /// it finds in `$1`; a file of its own is `$F`.
-    pub(super) fn agent(&self, name: &str, metadata: &str, does: &str) -> PathBuf {
+    /// Creates the agent `ocf:test:NAME`, which prints `metadata` for `meta-data` and runs `script_body` for other
+    /// actions (in `$1`). Returns the path of a scratch file that the script finds in `$F`.
+    pub(super) fn agent(&self, name: &str, metadata: &str, script_body: &str) -> PathBuf {
         let file = self.0.path().join(name);
         let script = format!(
-            "#!/bin/sh\nF='{}'\ncase $1 in\nmeta-data) cat <<'END'\n{metadata}\nEND\nexit 0;;\nesac\n{does}\n",
+            "#!/bin/sh\nF='{}'\ncase $1 in\nmeta-data) cat <<'END'\n{metadata}\nEND\nexit 0;;\nesac\n{script_body}\n",
             file.display()
         );
         self.program(name, script.as_bytes());
@@ -33,14 +33,14 @@ impl Scripts {
     }
 
     pub(super) fn program(&self, name: &str, content: &[u8]) {
-        let folder = self.0.path().join("resource.d/test");
-        fs::create_dir_all(&folder).unwrap();
-        // Written under another name first: a program that is being written cannot be run, and another
-        // test of this process may be about to start one while the file is still open.
-        let (made, agent) = (folder.join(format!(".{name}")), folder.join(name));
+        let dir = self.0.path().join("resource.d/test");
+        fs::create_dir_all(&dir).unwrap();
+        // Write under another name first: a file that is open for writing cannot be executed, and another test in
+        // this process may fork while it is open.
+        let (temporary, agent) = (dir.join(format!(".{name}")), dir.join(name));
         let written = std::process::Command::new("/bin/sh")
             .args(["-c", "cat >\"$0\" && chmod 755 \"$0\" && mv \"$0\" \"$1\""])
-            .args([&made, &agent])
+            .args([&temporary, &agent])
             .stdin(std::process::Stdio::piped())
             .spawn()
             .and_then(|mut child| {

@@ -1,4 +1,4 @@
-//! Real agents of real things, in a host of their own: an address, a filesystem, web servers, a database.
+//! Real agents that manage real services on a lab host: an IP address, a file system, web servers and a database.
 
 // needs-packages: resource-agents, nginx-light, apache2-bin, postgresql, kmod, e2fsprogs
 
@@ -21,7 +21,7 @@ fn on_a_host(name: &str, programs: &[&str], test: impl AsyncFnOnce(Client, &Host
     let missing = |program: &&&str| {
         !["/usr/sbin", "/sbin", "/usr/bin", "/bin"]
             .iter()
-            .any(|folder| Path::new(folder).join(program).exists())
+            .any(|dir| Path::new(dir).join(program).exists())
     };
     if let Some(missing) = programs.iter().find(missing) {
         return lab::skip(name, &format!("no {missing} here"));
@@ -29,18 +29,18 @@ fn on_a_host(name: &str, programs: &[&str], test: impl AsyncFnOnce(Client, &Host
     let Some(lab) = lab::or_skip(name, 1) else { return };
     let host = &lab.hosts()[0];
     let (ours, theirs) = UnixStream::pair().unwrap();
-    // Two programs that look at the processes of their host must be of that host both: the monitor too.
+    // Agents inspect the processes of their host, so the monitor must run on that host too.
     let mut monitor = host.command(tools()).stdin(OwnedFd::from(theirs)).spawn().unwrap();
     let place = Place { node: "n1".to_owned(), run_dir: "/run/monitor".into(), cgroup: None };
     with_process(place, ours, |daemon| test(daemon, host));
     monitor.wait().unwrap();
 }
 
-async fn life(daemon: &mut Client, name: &str, while_it_runs: impl AsyncFnOnce()) {
-    life_as(Role::Started, daemon, name, while_it_runs).await;
+async fn life(daemon: &mut Client, name: &str, while_running: impl AsyncFnOnce()) {
+    life_as(Role::Started, daemon, name, while_running).await;
 }
 
-async fn life_as(role: Role, daemon: &mut Client, name: &str, while_it_runs: impl AsyncFnOnce()) {
+async fn life_as(role: Role, daemon: &mut Client, name: &str, while_running: impl AsyncFnOnce()) {
     let outcome = daemon.call(name, Verb::Validate).await;
     assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
     assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Verdict::NotRunning);
@@ -48,11 +48,11 @@ async fn life_as(role: Role, daemon: &mut Client, name: &str, while_it_runs: imp
         let outcome = daemon.call(name, Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
     }
-    for look in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
-        let outcome = daemon.call(name, look).await;
-        assert_eq!(outcome.verdict, Verdict::Running { role }, "{look}: {outcome:?}");
+    for verb in [Verb::Probe, Verb::LooksAlive, Verb::IsAlive] {
+        let outcome = daemon.call(name, verb).await;
+        assert_eq!(outcome.verdict, Verdict::Running { role }, "{verb}: {outcome:?}");
     }
-    while_it_runs().await;
+    while_running().await;
     for _ in 0..2 {
         let outcome = daemon.call(name, Verb::Offline).await;
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
@@ -60,7 +60,7 @@ async fn life_as(role: Role, daemon: &mut Client, name: &str, while_it_runs: imp
     assert_eq!(daemon.call(name, Verb::Probe).await.verdict, Verdict::NotRunning);
 }
 
-/// What a program on the host prints.
+/// Runs a program on the host and returns its standard output.
 fn says(host: &Host, program: &str, args: &[&str]) -> String {
     let output = host.command(program).args(args).output().unwrap();
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -69,8 +69,8 @@ fn says(host: &Host, program: &str, args: &[&str]) -> String {
 #[test]
 fn ipaddr2_has_its_address_and_gives_it_back() {
     on_a_host("ipaddr2_has_its_address_and_gives_it_back", &["ip"], async |mut daemon, host| {
-        let given = [("ip", "10.99.0.100"), ("cidr_netmask", "24")];
-        open(&mut daemon, "ip", "ocf:heartbeat:IPaddr2", &given).await;
+        let parameters = [("ip", "10.99.0.100"), ("cidr_netmask", "24")];
+        open(&mut daemon, "ip", "ocf:heartbeat:IPaddr2", &parameters).await;
         let addresses = || says(host, "ip", &["-o", "-4", "addr"]);
         life(&mut daemon, "ip", async || assert!(addresses().contains("10.99.0.100/24"))).await;
         assert!(!addresses().contains("10.99.0.100"));
@@ -87,8 +87,8 @@ fn filesystem_mounts_a_loop_device_and_unmounts_it() {
         if device.is_empty() {
             return lab::skip(name, "no loop device to be had");
         }
-        let given = [("device", device.as_str()), ("directory", "/tmp/mounted"), ("fstype", "ext4")];
-        open(&mut daemon, "fs", "ocf:heartbeat:Filesystem", &given).await;
+        let parameters = [("device", device.as_str()), ("directory", "/tmp/mounted"), ("fstype", "ext4")];
+        open(&mut daemon, "fs", "ocf:heartbeat:Filesystem", &parameters).await;
         let mounts = || says(host, "cat", &["/proc/self/mounts"]);
         life(&mut daemon, "fs", async || assert!(mounts().contains(" /tmp/mounted ext4 "))).await;
         assert!(!mounts().contains("/tmp/mounted"));
@@ -102,8 +102,8 @@ fn nginx_serves_and_ends() {
         let configuration = "pid /run/nginx.pid; error_log /tmp/error.log; events {}\n\
             http { access_log off; server { listen 127.0.0.1:8080; location / { return 200 'it works'; } } }\n";
         host.command("tee").arg("/tmp/nginx.conf").stdin(file_with(configuration)).output().unwrap();
-        let given = [("configfile", "/tmp/nginx.conf"), ("status10url", "http://127.0.0.1:8080/")];
-        open(&mut daemon, "web", "ocf:heartbeat:nginx", &given).await;
+        let parameters = [("configfile", "/tmp/nginx.conf"), ("status10url", "http://127.0.0.1:8080/")];
+        open(&mut daemon, "web", "ocf:heartbeat:nginx", &parameters).await;
         life(&mut daemon, "web", async || {
             let page = says(host, "curl", &["--silent", "http://127.0.0.1:8080/"]);
             assert_eq!(page, "it works");
@@ -123,19 +123,19 @@ fn apache_serves_and_ends() {
             Listen 127.0.0.1:8081\n<Location /status>\nSetHandler server-status\nRequire all granted\n</Location>\n";
         host.command("tee").arg("/tmp/apache.conf").stdin(file_with(configuration)).output().unwrap();
         let status = "http://127.0.0.1:8081/status";
-        let given =
+        let parameters =
             [("configfile", "/tmp/apache.conf"), ("httpd", "/usr/sbin/apache2"), ("statusurl", status)];
-        open(&mut daemon, "web", "ocf:heartbeat:apache", &given).await;
+        open(&mut daemon, "web", "ocf:heartbeat:apache", &parameters).await;
         let page = || says(host, "curl", &["--silent", status]);
         life(&mut daemon, "web", async || assert!(page().contains("Apache Server Status"))).await;
     });
 }
 
-/// A database that nobody has started, in `/tmp/pg`; and the parameters of its agent. Nothing, if there is
-/// no PostgreSQL here.
+/// Creates a stopped database in `/tmp/pg` and returns the parameters of its agent. `None` if PostgreSQL is not
+/// installed.
 fn database(name: &str, host: &Host) -> Option<Vec<(&'static str, String)>> {
-    let folders = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let mut programs = folders.map(|entry| entry.path().join("bin"));
+    let dirs = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let mut programs = dirs.map(|entry| entry.path().join("bin"));
     let Some(bin) = programs.find(|bin| bin.join("initdb").exists() && bin.join("pg_ctl").exists()) else {
         lab::skip(name, "no PostgreSQL here");
         return None;
@@ -159,21 +159,21 @@ fn database(name: &str, host: &Host) -> Option<Vec<(&'static str, String)>> {
 
 const DATABASE_PROGRAMS: [&str; 4] = ["psql", "runuser", "perl", "ps"];
 
-async fn open_database(daemon: &mut Client, given: &[(&'static str, String)]) {
-    let given: Vec<(&str, &str)> = given.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    open(daemon, "db", "ocf:heartbeat:pgsql", &given).await;
+async fn open_database(daemon: &mut Client, parameters: &[(&'static str, String)]) {
+    let parameters: Vec<(&str, &str)> = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    open(daemon, "db", "ocf:heartbeat:pgsql", &parameters).await;
 }
 
 #[test]
 fn pgsql_serves_and_ends() {
     let name = "pgsql_serves_and_ends";
     on_a_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {
-        let Some(given) = database(name, host) else { return };
-        open_database(&mut daemon, &given).await;
-        // Of a type with roles, one that was not promoted is a replica, also where nobody is to be promoted.
+        let Some(parameters) = database(name, host) else { return };
+        open_database(&mut daemon, &parameters).await;
+        // For a promotable type, an instance that was not promoted is a replica, even if none is to be promoted.
         life_as(Role::Replica, &mut daemon, "db", async || {
-            let ask = ["-h", "/tmp/pg/socket", "-U", "postgres", "-Atc", "select 6 * 7"];
-            assert_eq!(says(host, "psql", &ask), "42\n");
+            let query = ["-h", "/tmp/pg/socket", "-U", "postgres", "-Atc", "select 6 * 7"];
+            assert_eq!(says(host, "psql", &query), "42\n");
         })
         .await;
     });
@@ -183,8 +183,8 @@ fn pgsql_serves_and_ends() {
 fn pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it() {
     let name = "pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it";
     on_a_host(name, &DATABASE_PROGRAMS, async |mut daemon, host| {
-        let Some(mut given) = database(name, host) else { return };
-        given.extend(
+        let Some(mut parameters) = database(name, host) else { return };
+        parameters.extend(
             [
                 ("rep_mode", "async"),
                 ("node_list", "n1 n2"),
@@ -199,14 +199,14 @@ fn pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it() {
         let nodes = vec![node("n1", true), node("n2", false)];
         let cluster = Cluster { nodes, ..Cluster::alone("n1") };
         daemon.say(&ToMonitor::Cluster { cluster }).await;
-        open_database(&mut daemon, &given).await;
+        open_database(&mut daemon, &parameters).await;
         let running = |role| Verdict::Running { role };
         assert_eq!(daemon.call("db", Verb::Validate).await.verdict, Verdict::Done);
         assert_eq!(daemon.call("db", Verb::Probe).await.verdict, Verdict::NotRunning);
         let outcome = daemon.call("db", Verb::Online).await;
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
         assert_eq!(score(&mut daemon, "db").await, Some(-1_000_000));
-        // There is no primary, and nobody has newer data.
+        // There is no primary, and no node has newer data.
         for _ in 0..2 {
             let outcome = daemon.call("db", Verb::LooksAlive).await;
             assert_eq!(outcome.verdict, running(Role::Replica), "{outcome:?}");
@@ -216,16 +216,16 @@ fn pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it() {
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
         let outcome = daemon.call("db", Verb::LooksAlive).await;
         assert_eq!(outcome.verdict, running(Role::Primary), "{outcome:?}");
-        // What n2 has is out of date from now on, also after n2's next start.
+        // From now on the data of n2 is out of date, also after n2 restarts.
         let noted = |value: &str| Note::Attribute {
             node: "n2".to_owned(),
             name: "g.db-data-status".to_owned(),
             value: Some(value.to_owned()),
             lasting: true,
         };
-        let told = noted("DISCONNECT");
-        daemon.hear(|said| (*said == FromMonitor::Note { note: told.clone() }).then_some(())).await;
-        // Its demotion is its end; told that nobody follows it, it may start alone again.
+        let expected = noted("DISCONNECT");
+        daemon.hear(|message| (*message == FromMonitor::Note { note: expected.clone() }).then_some(())).await;
+        // Demotion stops the server. Since it is notified that there are no replicas, it may start alone again.
         let outcome = call_with(&mut daemon, "db", Verb::Demote, &[("notify_slave_uname", " ")]).await;
         assert_eq!(outcome.verdict, Verdict::Done, "{outcome:?}");
         assert!(!says(host, "ls", &["/tmp/pg/tmp"]).contains("PGSQL.lock"));
@@ -234,7 +234,7 @@ fn pgsql_finds_out_that_it_may_be_the_primary_and_becomes_it() {
     });
 }
 
-/// Something to be read.
+/// A temporary file with this content, positioned for reading.
 fn file_with(text: &str) -> std::fs::File {
     use std::io::{Seek as _, Write as _};
     let mut file = tempfile::tempfile().unwrap();
