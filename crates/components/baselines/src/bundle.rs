@@ -1,18 +1,18 @@
-//! Computes the next baseline from the present one and a bundle's contents, or the reason for which the bundle
-//! is refused.
+//! Computes the next baseline from the current baseline and the contents of a bundle, or refuses the bundle.
 //!
-//! A bundle is what broke the cluster of 1999: it brought older files over newer ones, in the wrong order. So that is
-//! what is looked for, before anything of it is on any node:
+//! The cluster of 1999 broke because a bundle, installed in the wrong order, overwrote newer files with older ones.
+//! These checks detect that before any part of the bundle is installed on a node:
 //!
-//! | Refused | When |
+//! | Error | Condition |
 //! |---|---|
-//! | [`Refused::OtherCluster`], [`Refused::TooEarly`] | it was made for another cluster, or over another baseline |
-//! | [`Refused::Replayed`] | it, or a later version of it, is there already |
-//! | [`Refused::OutOfOrder`] | what is to come after it is there already |
-//! | [`Refused::BelowFloor`] | a package of it is older than its floor |
-//! | [`Refused::Older`] | a file or package of it is older than the validated one, and it does not say that it is to be |
+//! | [`BundleRuleError::OtherCluster`] | The bundle was built for another cluster. |
+//! | [`BundleRuleError::TooEarly`] | The bundle requires a later baseline. |
+//! | [`BundleRuleError::Replayed`] | The same or a later version of the bundle is already installed. |
+//! | [`BundleRuleError::OutOfOrder`] | A bundle or package that must come later is already installed. |
+//! | [`BundleRuleError::BelowFloor`] | A package in the bundle is older than its floor. |
+//! | [`BundleRuleError::Downgrade`] | A file or package is older than the validated one and is not in `lowers`. |
 //!
-//! What cannot be ordered (a script, a build of somebody's own) is no reason: whoever signed the bundle has seen it.
+//! Files without a version order (scripts, local builds) are accepted, because the signer has reviewed them.
 
 use crate::capture::{self, Maker};
 use crate::change::{self, Direction};
@@ -23,138 +23,148 @@ use model::{AbsolutePath, BaselineGeneration, ClusterId};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Files that are told of; more tell nothing that these do not.
+/// Maximum number of downgrades listed in an error; the rest are only counted.
 const TOLD_MAX: usize = 5;
 
-/// A file that a bundle brings, as it will be found on nodes.
+/// A file in a bundle, as it will appear on the nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Brought {
-    /// The component that the bundle brings.
+    /// The file's content and metadata.
     pub component: Component,
-    /// The libraries that it asks for, by name.
+    /// Names of the shared libraries that the file needs.
     pub needs: BTreeSet<String>,
 }
 
-/// The contents of a bundle, read.
+/// The parsed contents of a bundle.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// Its own files.
+    /// The files that the bundle contains outside any package.
     pub files: BTreeMap<AbsolutePath, Brought>,
-    /// The packages, in the order in which they are installed, with their files. Configuration files are not among
-    /// them: package managers leave those as they are.
+    /// The packages in installation order, with their files. Configuration files are excluded, because package
+    /// managers do not overwrite them.
     pub packages: Vec<(PackageVersion, BTreeMap<AbsolutePath, Brought>)>,
 }
 
-/// The reasons for which a bundle is not installed.
+/// The reason why a bundle cannot be installed over the current baseline.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// It is for another cluster.
-    #[error("it was made for cluster {given}, and this one is {here}")]
+    /// The bundle is for another cluster.
+    #[error("the bundle was built for cluster {given}, but this is cluster {here}")]
     OtherCluster {
-        /// For which.
+        /// The cluster named in the bundle.
         given: ClusterId,
-        /// Which this is.
+        /// This cluster.
         here: ClusterId,
     },
-    /// It is for a later baseline.
-    #[error("it is made for baseline {requires} and later ones, and the present one is {present}")]
+    /// The bundle requires a later baseline.
+    #[error("the bundle requires baseline {requires} or later, but the current baseline is {present}")]
     TooEarly {
-        /// From which on.
+        /// The minimum generation that the bundle requires.
         requires: BaselineGeneration,
-        /// Which is there.
+        /// The current generation.
         present: BaselineGeneration,
     },
-    /// It was installed already, or a later one.
-    #[error("{name} {installed} is installed already, and {version} is {}", if *.is_older { "older" } else { "no later one" })]
+    /// The same or a later version of the bundle is already installed.
+    #[error(
+        "{name} {installed} is already installed, and {version} is {}",
+        if *.is_older { "older" } else { "not newer" }
+    )]
     Replayed {
         /// Name of the bundle.
         name: String,
         /// Version of the bundle.
         version: String,
-        /// That one.
+        /// The installed version.
         installed: String,
-        /// Whether this one is before that one.
+        /// Whether `version` is older than `installed`.
         is_older: bool,
     },
-    /// What is to come after it is there already.
+    /// A bundle or package that must be installed later is already installed.
     #[error(
-        "{first} is to be installed before {then}, and {then} {installed} is installed already: what it brought \
+        "{first} must be installed before {then}, but {then} {installed} is already installed and its files \
          would be overwritten"
     )]
     OutOfOrder {
-        /// What this bundle brings.
+        /// This bundle, or a package in it.
         first: String,
-        /// What should come after it.
+        /// The bundle or package that must be installed after `first`.
         then: String,
-        /// Its version.
+        /// The installed version of `then`.
         installed: String,
     },
-    /// Two rules say the contrary of each other.
-    #[error("it says that {first} comes before {then}, and there is a rule to the contrary")]
+    /// An order rule of the bundle contradicts another rule.
+    #[error("the bundle requires {first} to be installed before {then}, which conflicts with another order rule")]
     Contrary {
-        /// The one.
+        /// The name that the bundle's rule puts first.
         first: String,
-        /// The other.
+        /// The name that the bundle's rule puts second.
         then: String,
     },
-    /// A package is older than what is fit for use.
-    #[error("its package {package} {version} is below the floor {floor}{}", .reason.as_ref().map(|it| format!(" ({it})")).unwrap_or_default())]
+    /// A package is older than its floor.
+    #[error(
+        "package {package} {version} is below the floor {floor}{}",
+        .reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default()
+    )]
     BelowFloor {
         /// Name of the package.
         package: String,
-        /// Version of the bundle.
+        /// Version of the package in the bundle.
         version: String,
-        /// The oldest that is fit for use.
+        /// The minimum allowed version.
         floor: String,
-        /// Why, as whoever set it said.
+        /// The reason that was recorded with the floor.
         reason: Option<String>,
     },
-    /// It brings something older over something newer.
-    #[error("it would put something older over something newer that was validated: {}{}", .told.join("; "), if *.more > 0 { format!("; and {} more", .more) } else { String::new() })]
+    /// The bundle would downgrade validated files or packages.
+    #[error(
+        "the bundle would downgrade validated components: {}{}",
+        .listed.join("; "),
+        if *.more > 0 { format!("; and {} more", .more) } else { String::new() }
+    )]
     Older {
-        /// What, in words; some of it.
-        told: Vec<String>,
-        /// How many there are besides.
+        /// Descriptions of the first few downgrades.
+        listed: Vec<String>,
+        /// Number of further downgrades.
         more: usize,
     },
 }
 
-/// The baseline that comes of a bundle.
+/// Computes the baseline that results from installing a bundle.
 ///
 /// # Errors
-/// [`Refused`].
+/// Returns a [`BundleRuleError`] if the bundle fails one of the checks in the module documentation.
 pub fn target(
-    present: &Baseline,
+    current: &Baseline,
     bundle: &Bundle,
     contents: &Contents,
-    mut maker: Maker,
+    mut provenance: Maker,
 ) -> Result<Baseline, Refused> {
-    fits(present, bundle)?;
-    let floors = floors(present, bundle)?;
-    let order = order(present, bundle)?;
-    not_older(present, bundle, contents)?;
-    let (components, subjects) = components(present, contents);
-    not_lowered(present, bundle, &components)?;
+    fits(current, bundle)?;
+    let floors = floors(current, bundle)?;
+    let order = order(current, bundle)?;
+    not_older(current, bundle, contents)?;
+    let (components, subjects) = components(current, contents);
+    not_lowered(current, bundle, &components)?;
     let origin = BaselineOrigin::Bundle { name: bundle.name.clone(), version: bundle.version.clone() };
-    maker.reason.get_or_insert_with(|| bundle.reason.clone());
-    let mut next = capture::next(Some(present), maker, origin, components, subjects);
+    provenance.reason.get_or_insert_with(|| bundle.reason.clone());
+    let mut next = capture::next(Some(current), provenance, origin, components, subjects);
     (next.floors, next.order) = (floors, order);
     next.bundles.insert(bundle.name.clone(), bundle.version.clone());
     Ok(next)
 }
 
-/// Whether it is for this cluster, as it is now.
+/// Checks that a bundle applies to this cluster and its current baseline.
 ///
 /// # Errors
-/// [`Refused`].
-pub fn fits(present: &Baseline, bundle: &Bundle) -> Result<(), Refused> {
-    if let Some(given) = bundle.cluster.filter(|given| *given != present.cluster) {
-        return Err(Refused::OtherCluster { given, here: present.cluster });
+/// Fails if the bundle is for another cluster, requires a later baseline, or is not newer than the installed version.
+pub fn fits(current: &Baseline, bundle: &Bundle) -> Result<(), Refused> {
+    if let Some(given) = bundle.cluster.filter(|given| *given != current.cluster) {
+        return Err(Refused::OtherCluster { given, here: current.cluster });
     }
-    if present.generation < bundle.requires {
-        return Err(Refused::TooEarly { requires: bundle.requires, present: present.generation });
+    if current.generation < bundle.requires {
+        return Err(Refused::TooEarly { requires: bundle.requires, present: current.generation });
     }
-    let Some(installed) = present.bundles.get(&bundle.name) else { return Ok(()) };
+    let Some(installed) = current.bundles.get(&bundle.name) else { return Ok(()) };
     match versions(&bundle.version, installed) {
         Some(Ordering::Greater) => Ok(()),
         order => Err(Refused::Replayed {
@@ -166,36 +176,36 @@ pub fn fits(present: &Baseline, bundle: &Bundle) -> Result<(), Refused> {
     }
 }
 
-/// Which of two versions of a bundle is later: by the rules of semantic versions where both are some, else by those
-/// of dpkg, which order whatever begins with a digit.
+/// Compares two bundle versions: as semantic versions if both are valid as such, otherwise by dpkg's rules, which
+/// order any version that begins with a digit.
 #[must_use]
-pub fn versions(one: &str, other: &str) -> Option<Ordering> {
-    let order = |scheme| Version::parse(scheme, one).ok()?.order(&Version::parse(scheme, other).ok()?);
+pub fn versions(left: &str, right: &str) -> Option<Ordering> {
+    let order = |scheme| Version::parse(scheme, left).ok()?.order(&Version::parse(scheme, right).ok()?);
     order(Scheme::Semver).or_else(|| order(Scheme::Dpkg))
 }
 
-/// Whether a text is the version of a bundle.
+/// Returns whether `text` is a valid bundle version.
 #[must_use]
 pub fn is_version(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_digit()) && Version::parse(Scheme::Dpkg, text).is_ok()
 }
 
-/// The floors afterwards. A bundle only ever raises one.
-fn floors(present: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, Floor>, Refused> {
+/// Merges the bundle's floors into the current ones and checks its packages against them. Never lowers a floor.
+fn floors(current: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, Floor>, Refused> {
     let parsed = |floor: &Floor| Version::parse(compare::scheme(floor.scheme), &floor.version).ok();
-    let mut floors = present.floors.clone();
+    let mut floors = current.floors.clone();
     for (package, floor) in &bundle.floors {
-        let is_raised = floors.get(package).is_none_or(|there| {
-            let order = parsed(floor).and_then(|floor| floor.order(&parsed(there)?));
+        let is_raised = floors.get(package).is_none_or(|existing| {
+            let order = parsed(floor).and_then(|floor| floor.order(&parsed(existing)?));
             order == Some(Ordering::Greater)
         });
         if is_raised {
             floors.insert(package.clone(), floor.clone());
         }
     }
-    for package in bundle.packages.iter().map(|it| it.package.package_version()) {
+    for package in bundle.packages.iter().map(|archive| archive.package.package_version()) {
         let Some(floor) = floors.get(&package.name) else { continue };
-        let order = compare::version(&package).and_then(|it| it.order(&parsed(floor)?));
+        let order = compare::version(&package).and_then(|version| version.order(&parsed(floor)?));
         if !matches!(order, Some(Ordering::Equal | Ordering::Greater)) {
             let reason = (!floor.reason.is_empty()).then(|| floor.reason.clone());
             let PackageVersion { name, version, .. } = package;
@@ -205,9 +215,9 @@ fn floors(present: &Baseline, bundle: &Bundle) -> Result<BTreeMap<String, Floor>
     Ok(floors)
 }
 
-/// The rules afterwards, if they are kept.
-fn order(present: &Baseline, bundle: &Bundle) -> Result<Vec<model::stored::OrderRule>, Refused> {
-    let mut rules = present.order.clone();
+/// Merges the bundle's order rules into the current ones and checks that the installation obeys them.
+fn order(current: &Baseline, bundle: &Bundle) -> Result<Vec<model::stored::OrderRule>, Refused> {
+    let mut rules = current.order.clone();
     for rule in &bundle.order {
         if rules.iter().any(|other| (&other.first, &other.then) == (&rule.then, &rule.first)) {
             return Err(Refused::Contrary { first: rule.first.clone(), then: rule.then.clone() });
@@ -216,18 +226,18 @@ fn order(present: &Baseline, bundle: &Bundle) -> Result<Vec<model::stored::Order
             rules.push(rule.clone());
         }
     }
-    let mut installed = present.bundles.clone();
-    let of_files = present.components.values().filter_map(|it| it.package.as_ref());
+    let mut installed = current.bundles.clone();
+    let of_files = current.components.values().filter_map(|component| component.package.as_ref());
     installed.extend(of_files.map(|package| (package.name.clone(), package.version.clone())));
-    // Packages are installed first, and what the bundle itself brings is put over them.
-    let packages = bundle.packages.iter().map(|it| it.package.name.as_str());
-    let brought: Vec<&str> = packages.chain([bundle.name.as_str()]).collect();
-    let place = |name: &str| brought.iter().rposition(|other| *other == name);
+    // Packages are installed first; the bundle's own files are then written over them.
+    let packages = bundle.packages.iter().map(|archive| archive.package.name.as_str());
+    let incoming_names: Vec<&str> = packages.chain([bundle.name.as_str()]).collect();
+    let position = |name: &str| incoming_names.iter().rposition(|other| *other == name);
     for rule in &rules {
-        let Some(first) = place(&rule.first) else { continue };
-        let version = match place(&rule.then) {
+        let Some(first) = position(&rule.first) else { continue };
+        let version = match position(&rule.then) {
             Some(then) if then > first => continue,
-            Some(_) => "of this bundle",
+            Some(_) => "(from this bundle)",
             None => match installed.get(&rule.then) {
                 Some(version) => version,
                 None => continue,
@@ -239,54 +249,56 @@ fn order(present: &Baseline, bundle: &Bundle) -> Result<Vec<model::stored::Order
     Ok(rules)
 }
 
-fn older(told: Vec<String>) -> Result<(), Refused> {
-    if told.is_empty() {
+fn older(downgrades: Vec<String>) -> Result<(), Refused> {
+    if downgrades.is_empty() {
         return Ok(());
     }
-    let more = told.len().saturating_sub(TOLD_MAX);
-    Err(Refused::Older { told: told.into_iter().take(TOLD_MAX).collect(), more })
+    let more = downgrades.len().saturating_sub(TOLD_MAX);
+    Err(Refused::Older { listed: downgrades.into_iter().take(TOLD_MAX).collect(), more })
 }
 
-/// Packages are held against the versions that were validated, and against those that were taken back.
-fn not_older(present: &Baseline, bundle: &Bundle, contents: &Contents) -> Result<(), Refused> {
-    let validated = crate::guard::least(present);
-    let withdrawn = crate::guard::withdrawn(present);
+/// Checks the bundle's packages against the validated versions and the withdrawn versions.
+fn not_older(current: &Baseline, bundle: &Bundle, contents: &Contents) -> Result<(), Refused> {
+    let validated = crate::guard::least(current);
+    let withdrawn = crate::guard::withdrawn(current);
     let bad = contents.packages.iter().filter_map(|(package, _)| {
         let (name, version) = (&package.name, &package.version);
         if bundle.lowers.contains(name) {
             return None;
         }
         if withdrawn.get(name).is_some_and(|versions| versions.contains(version)) {
-            return Some(format!("{name} {version} is what the cluster went back from"));
+            return Some(format!("{name} {version} was withdrawn by a rollback"));
         }
-        let there = validated.get(name)?;
-        let is_older = compare::packages(there, package) == Some(Ordering::Less);
-        is_older.then(|| format!("{name} {version} over {}", there.version))
+        let minimum = validated.get(name)?;
+        let is_older = compare::packages(minimum, package) == Some(Ordering::Less);
+        is_older.then(|| format!("{name} {version} would replace {}", minimum.version))
     });
     older(bad.collect())
 }
 
-/// Files are held against those that were validated, and against what they were before.
+/// Checks the resulting files against the validated files and their contents in earlier baselines.
 fn not_lowered(
-    present: &Baseline,
+    current: &Baseline,
     bundle: &Bundle,
     next: &BTreeMap<AbsolutePath, Component>,
 ) -> Result<(), Refused> {
-    let is_meant = |path: &AbsolutePath| {
-        let package = next.get(path).and_then(|it| it.package.as_ref());
+    let is_intended = |path: &AbsolutePath| {
+        let package = next.get(path).and_then(|component| component.package.as_ref());
         bundle.lowers.contains(&path.to_string())
             || package.is_some_and(|package| bundle.lowers.contains(&package.name))
     };
-    let changes = change::between(&present.components, next).into_iter();
-    let bad = changes.filter(|change| !is_meant(&change.path)).filter_map(|change| {
+    let changes = change::between(&current.components, next).into_iter();
+    let bad = changes.filter(|change| !is_intended(&change.path)).filter_map(|change| {
         let now = next.get(&change.path)?;
-        let known = present.known.get(&change.path).into_iter().flatten();
+        let known = current.known.get(&change.path).into_iter().flatten();
         let before = known.into_iter().find(|known| known.content == now.content);
         match (change.direction, before) {
             (Direction::Access | Direction::Added | Direction::Removed, _) => None,
-            (Direction::Lowered, _) => Some(format!("{}: {} over {}", change.path, change.to, change.from)),
+            (Direction::Lowered, _) => {
+                Some(format!("{} would change from {} to {}", change.path, change.from, change.to))
+            }
             (_, Some(before)) => {
-                Some(format!("{}: {} is what baseline {} had", change.path, change.to, before.generation))
+                Some(format!("{} would revert to {}, as in baseline {}", change.path, change.to, before.generation))
             }
             _ => None,
         }
@@ -294,48 +306,48 @@ fn not_lowered(
     older(bad.collect())
 }
 
-/// The components and who stands on them, once it is installed.
+/// Computes the components, and the subjects that depend on them, after the bundle is installed.
 fn components(
-    present: &Baseline,
+    current: &Baseline,
     contents: &Contents,
 ) -> (BTreeMap<AbsolutePath, Component>, BTreeMap<String, Subject>) {
-    let mut next = present.components.clone();
-    // What might be needed, by where it would be: whatever else packages bring.
-    let mut brought: BTreeMap<&AbsolutePath, Brought> = BTreeMap::new();
+    let mut next = current.components.clone();
+    // All incoming files by path, including package files outside the baseline, which may become dependencies.
+    let mut incoming_files: BTreeMap<&AbsolutePath, Brought> = BTreeMap::new();
     for (package, files) in &contents.packages {
-        let is_gone = |path: &AbsolutePath, it: &Component| {
-            it.package.as_ref().is_some_and(|it| it.name == package.name)
+        let is_gone = |path: &AbsolutePath, component: &Component| {
+            component.package.as_ref().is_some_and(|owner| owner.name == package.name)
                 && !files.contains_key(path)
                 && !is_configuration(path)
         };
-        next.retain(|path, it| !is_gone(path, it));
+        next.retain(|path, component| !is_gone(path, component));
         for (path, file) in files {
             let component = Component { package: Some(package.clone()), ..file.component.clone() };
             if next.contains_key(path) {
                 next.insert(path.clone(), component.clone());
             }
-            brought.insert(path, Brought { component, needs: file.needs.clone() });
+            incoming_files.insert(path, Brought { component, needs: file.needs.clone() });
         }
     }
     for (path, file) in &contents.files {
-        // A file belongs to whom the database of packages says, whoever has put it there.
-        let of_package = brought.get(path).map(|it| &it.component).or(next.get(path));
-        let package = of_package.and_then(|it| it.package.clone()).or(file.component.package.clone());
+        // The package database determines the owner of a file, regardless of what installed the file.
+        let of_package = incoming_files.get(path).map(|incoming| &incoming.component).or(next.get(path));
+        let package = of_package.and_then(|component| component.package.clone()).or(file.component.package.clone());
         let component = Component { package, ..file.component.clone() };
         next.insert(path.clone(), component.clone());
-        brought.insert(path, Brought { component, needs: file.needs.clone() });
+        incoming_files.insert(path, Brought { component, needs: file.needs.clone() });
     }
-    let mut subjects = present.subjects.clone();
+    let mut subjects = current.subjects.clone();
     for subject in subjects.values_mut() {
         subject.files.retain(|path| next.contains_key(path));
         subject.optional.retain(|path| next.contains_key(path));
-        stand(subject, &brought);
+        stand(subject, &incoming_files);
     }
-    // What a bundle's own files ask for is there too, though nobody stands on them yet.
+    // Also include the dependencies of the bundle's own files, even if no subject depends on those files yet.
     let mut own = Subject { files: contents.files.keys().cloned().collect(), ..Subject::default() };
-    stand(&mut own, &brought);
+    stand(&mut own, &incoming_files);
     for path in subjects.values().flat_map(|subject| &subject.files).chain(&own.files) {
-        if let Some(file) = brought.get(path) {
+        if let Some(file) = incoming_files.get(path) {
             next.entry(path.clone()).or_insert_with(|| file.component.clone());
         }
     }
@@ -343,10 +355,11 @@ fn components(
     (next, subjects)
 }
 
-/// One file stands for a package that nobody stands on yet: so its version is known, and defended.
+/// Adds one representative file for each package that nothing depends on yet, so that the baseline records the
+/// package's version and the guard enforces it.
 fn add_unused_packages(contents: &Contents, next: &mut BTreeMap<AbsolutePath, Component>) {
     for (package, files) in &contents.packages {
-        let is_known = |it: &Component| it.package.as_ref().is_some_and(|it| it.name == package.name);
+        let is_known = |component: &Component| component.package.as_ref().is_some_and(|owner| owner.name == package.name);
         if next.values().any(is_known) {
             continue;
         }
@@ -358,43 +371,43 @@ fn add_unused_packages(contents: &Contents, next: &mut BTreeMap<AbsolutePath, Co
     }
 }
 
-/// The lower, the better a file stands for its package: small systems leave out documentation.
+/// Sort key for choosing the representative file of a package; lower is better. Minimal systems omit documentation.
 fn stands_for(path: &AbsolutePath, component: &Component) -> (bool, bool, bool) {
     let is_link = matches!(component.content, Content::Link(_));
     (is_link, component.mode & 0o111 == 0, path.as_path().starts_with("/usr/share"))
 }
 
-/// Package managers do not put these back as they were.
+/// Returns whether `path` is a configuration file. Package managers do not restore these.
 fn is_configuration(path: &AbsolutePath) -> bool {
     path.as_path().starts_with("/etc")
 }
 
-/// Adds what the files of a subject ask for, as far as it is brought.
-fn stand(subject: &mut Subject, brought: &BTreeMap<&AbsolutePath, Brought>) {
+/// Adds to `subject` the transitive dependencies of its files (libraries, symlink targets) that the bundle provides.
+fn stand(subject: &mut Subject, incoming_files: &BTreeMap<&AbsolutePath, Brought>) {
     let mut by_name: BTreeMap<&str, Vec<&AbsolutePath>> = BTreeMap::new();
-    for path in brought.keys() {
+    for path in incoming_files.keys() {
         let name = path.as_path().file_name().and_then(|name| name.to_str());
         by_name.entry(name.unwrap_or_default()).or_default().push(path);
     }
-    let mut left: Vec<AbsolutePath> = subject.files.iter().cloned().collect();
-    while let Some(path) = left.pop() {
-        let Some(file) = brought.get(&path) else { continue };
+    let mut pending: Vec<AbsolutePath> = subject.files.iter().cloned().collect();
+    while let Some(path) = pending.pop() {
+        let Some(file) = incoming_files.get(&path) else { continue };
         let linked = match &file.component.content {
             Content::Link(target) => linked(&path, target),
             Content::Blake3(_) => None,
         };
         let has = |name: &String| subject.files.iter().any(|path| path.as_path().ends_with(name));
-        let asked = file.needs.iter().filter(|name| !has(name)).filter_map(|name| by_name.get(name.as_str()));
-        let asked = asked.flatten().copied().cloned().chain(linked.filter(|path| brought.contains_key(path)));
-        for path in asked.collect::<Vec<_>>() {
+        let needed = file.needs.iter().filter(|name| !has(name)).filter_map(|name| by_name.get(name.as_str()));
+        let needed = needed.flatten().copied().cloned().chain(linked.filter(|path| incoming_files.contains_key(path)));
+        for path in needed.collect::<Vec<_>>() {
             if subject.files.insert(path.clone()) {
-                left.push(path);
+                pending.push(path);
             }
         }
     }
 }
 
-/// Where a link leads; nothing, if that is out of the system.
+/// Resolves the target of the symlink at `path` lexically. Returns `None` if the target escapes the root directory.
 #[must_use]
 pub fn linked(path: &AbsolutePath, target: &str) -> Option<AbsolutePath> {
     let mut parts: Vec<&str> = match target.starts_with('/') {

@@ -1,8 +1,8 @@
-//! Captures a baseline: builds the next one from the inventories of nodes.
+//! Captures a baseline: builds the next baseline from the inventories of the nodes.
 //!
-//! Nodes that are to be measured by one set have to have it: where they differ, somebody has to say which of them is
-//! right. A file that not every node has is no difference, since agents use what there is; it is noted as one that
-//! need not be there.
+//! All nodes are compared with the same baseline, so their files must agree. If they differ, the administrator must
+//! name a reference node. A file that exists on only some nodes does not count as a difference, because agents use
+//! whichever files are available; it is recorded as optional.
 
 use crate::change::{self, Change, Direction};
 use crate::compare;
@@ -10,68 +10,68 @@ use model::stored::{Baseline, BaselineOrigin, Component, KnownContent, NodeInven
 use model::{AbsolutePath, BaselineGeneration, ClusterId, NodeName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of a file so many earlier contents are remembered.
+/// Maximum number of earlier contents remembered for each file.
 const KNOWN_MAX: usize = 8;
 
-/// Differences that are told of; more tell nothing that these do not.
+/// Maximum number of differences listed in an error; the rest are only counted.
 const TOLD_MAX: usize = 20;
 
-/// The maker of a baseline, and the time at which it is made.
+/// Records who creates a baseline, when, and why.
 #[derive(Debug, Clone)]
 pub struct Maker {
     /// The cluster that the baseline is for.
     pub cluster: ClusterId,
-    /// When the baseline is made.
+    /// The creation time.
     pub made: Timestamp,
-    /// Who makes it.
+    /// The author.
     pub by: String,
-    /// The reason for it.
+    /// The reason for the new baseline.
     pub reason: Option<String>,
-    /// Until when what it lowers may stay so.
+    /// The time at which the baseline's downgrades expire.
     pub expires: Option<Timestamp>,
 }
 
-/// Nodes differ, and nobody has said which of them is right.
+/// The nodes have different files, and no reference node decides between them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the nodes differ in {count} files: {}", told.join("; "))]
+#[error("the nodes differ in {count} file(s): {}", listed.join("; "))]
 pub struct NodesDiffer {
-    /// In how many files.
+    /// Number of files that differ.
     pub count: usize,
-    /// Some of them, each in a line.
-    pub told: Vec<String>,
+    /// Descriptions of the first few differences, one per file.
+    pub listed: Vec<String>,
 }
 
-/// The next baseline out of what these nodes have. `right` is whose files count where they differ.
+/// Builds the next baseline from the inventories of `nodes`. Where they differ, the files of `reference` are used.
 ///
 /// # Errors
-/// [`NodesDiffer`], if nobody's do.
+/// Returns [`NodesDifferError`] if a file differs and there is no reference node that has the file.
 pub fn capture(
     before: Option<&Baseline>,
     nodes: &BTreeMap<NodeName, NodeInventory>,
-    right: Option<&NodeName>,
-    maker: Maker,
+    reference: Option<&NodeName>,
+    provenance: Maker,
 ) -> Result<Baseline, NodesDiffer> {
     let subjects = subjects(nodes);
     let wanted: BTreeSet<&AbsolutePath> = subjects.values().flat_map(|subject| &subject.files).collect();
-    let (mut components, mut told, mut count) = (BTreeMap::new(), Vec::new(), 0);
+    let (mut components, mut listed, mut count) = (BTreeMap::new(), Vec::new(), 0);
     for path in wanted {
-        let has = nodes.iter().filter_map(|(node, it)| Some((node, it.components.get(path)?)));
-        let has: Vec<(&NodeName, &Component)> = has.collect();
-        let of_right = has.iter().find(|(node, _)| Some(*node) == right);
-        let Some((_, first)) = of_right.or(has.first()) else { continue };
-        let differs = has.iter().any(|(_, other)| !is_same(first, other));
-        if differs && of_right.is_none() {
+        let copies = nodes.iter().filter_map(|(node, inventory)| Some((node, inventory.components.get(path)?)));
+        let copies: Vec<(&NodeName, &Component)> = copies.collect();
+        let of_reference = copies.iter().find(|(node, _)| Some(*node) == reference);
+        let Some((_, first)) = of_reference.or(copies.first()) else { continue };
+        let differs = copies.iter().any(|(_, other)| !is_same(first, other));
+        if differs && of_reference.is_none() {
             count += 1;
-            if told.len() < TOLD_MAX {
-                let say =
-                    |(node, it): &(&NodeName, &Component)| format!("{node} has {}", compare::described(it));
-                told.push(format!("{path}: {}", has.iter().map(say).collect::<Vec<_>>().join(", ")));
+            if listed.len() < TOLD_MAX {
+                let describe =
+                    |(node, component): &(&NodeName, &Component)| format!("{node} has {}", compare::described(component));
+                listed.push(format!("for {path}, {}", copies.iter().map(describe).collect::<Vec<_>>().join(", ")));
             }
         }
         components.insert(path.clone(), (*first).clone());
     }
     if count > 0 {
-        return Err(NodesDiffer { count, told });
+        return Err(NodesDiffer { count, listed });
     }
     let subjects = subjects.into_iter().map(|(name, mut subject)| {
         subject.files.retain(|path| components.contains_key(path));
@@ -80,62 +80,62 @@ pub fn capture(
     });
     let subjects = subjects.collect();
     let origin = BaselineOrigin::Capture { nodes: nodes.keys().cloned().collect() };
-    Ok(next(before, maker, origin, components, subjects))
+    Ok(next(before, provenance, origin, components, subjects))
 }
 
-/// Whether the next baseline would say what the present one says, so that nobody needs it.
+/// Returns whether `next` is equivalent to the current baseline and therefore need not be stored.
 #[must_use]
-pub fn is_needless(present: &Baseline, next: &Baseline) -> bool {
-    // All but how it came about. Named is what does not count, so that a new field does. What was lowered for a while
-    // (`expires`) is there to stay when it is captured again.
+pub fn is_needless(current: &Baseline, next: &Baseline) -> bool {
+    // Compare everything except provenance. The ignored fields are listed explicitly, so that a new field is compared
+    // by default. `expires` is compared, because capturing a temporary downgrade again makes it permanent.
     let same = Baseline {
         generation: next.generation,
         made: next.made,
         by: next.by.clone(),
         origin: next.origin.clone(),
         reason: next.reason.clone(),
-        ..present.clone()
+        ..current.clone()
     };
     same == *next
 }
 
-/// The one that somebody means who wants to go back: the latest before the present one with other files.
+/// Returns the default target of a rollback: the latest earlier baseline that has different files.
 ///
-/// Whoever has gone back already means what was there before that, and never what the cluster went back from.
+/// After a rollback, the search continues from that rollback's target, so it never returns a withdrawn baseline.
 #[must_use]
-pub fn former<'a>(kept: &'a [Baseline], present: &'a Baseline) -> Option<&'a Baseline> {
-    let mut at = present;
+pub fn former<'a>(kept: &'a [Baseline], current: &'a Baseline) -> Option<&'a Baseline> {
+    let mut cursor = current;
     loop {
-        let before = match at.origin {
+        let before = match cursor.origin {
             BaselineOrigin::Rollback { to } => to,
-            _ => BaselineGeneration(at.generation.0.checked_sub(1)?),
+            _ => BaselineGeneration(cursor.generation.0.checked_sub(1)?),
         };
-        // Always an earlier one, so this ends.
-        at = kept.iter().find(|one| one.generation == before && before < at.generation)?;
+        // The generation strictly decreases, so the loop terminates.
+        cursor = kept.iter().find(|baseline| baseline.generation == before && before < cursor.generation)?;
         let replaces = |change: &Change| change.direction != Direction::Added;
-        if at.bundles != present.bundles
-            || change::between(&at.components, &present.components).iter().any(replaces)
+        if cursor.bundles != current.bundles
+            || change::between(&cursor.components, &current.components).iter().any(replaces)
         {
-            return Some(at);
+            return Some(cursor);
         }
     }
 }
 
-/// The files of a baseline before, again.
+/// Builds a new baseline with the files of the earlier baseline `to`.
 ///
-/// On what it did not know yet nodes go on being measured by what is validated now.
+/// Subjects that `to` does not contain keep their currently validated files.
 #[must_use]
-pub fn rollback(present: &Baseline, to: &Baseline, maker: Maker) -> Baseline {
+pub fn rollback(current: &Baseline, to: &Baseline, provenance: Maker) -> Baseline {
     let origin = BaselineOrigin::Rollback { to: to.generation };
     let (mut components, mut subjects) = (to.components.clone(), to.subjects.clone());
-    for (name, subject) in present.subjects.iter().filter(|(name, _)| !to.subjects.contains_key(*name)) {
-        let of_it = subject.files.iter().filter_map(|path| present.components.get_key_value(path));
-        for (path, component) in of_it {
+    for (name, subject) in current.subjects.iter().filter(|(name, _)| !to.subjects.contains_key(*name)) {
+        let subject_files = subject.files.iter().filter_map(|path| current.components.get_key_value(path));
+        for (path, component) in subject_files {
             components.entry(path.clone()).or_insert_with(|| component.clone());
         }
         subjects.insert(name.clone(), subject.clone());
     }
-    let mut next = next(Some(present), maker, origin, components, subjects);
+    let mut next = next(Some(current), provenance, origin, components, subjects);
     next.floors.clone_from(&to.floors);
     next.order.clone_from(&to.order);
     next.bundles.clone_from(&to.bundles);
@@ -143,28 +143,28 @@ pub fn rollback(present: &Baseline, to: &Baseline, maker: Maker) -> Baseline {
     next
 }
 
-/// The same files under other rules, which the caller fills in.
+/// Builds a new baseline with unchanged files; the caller then modifies its rules.
 #[must_use]
-pub fn rules(present: &Baseline, maker: Maker) -> Baseline {
-    let (components, subjects) = (present.components.clone(), present.subjects.clone());
-    next(Some(present), maker, BaselineOrigin::Rules, components, subjects)
+pub fn rules(current: &Baseline, provenance: Maker) -> Baseline {
+    let (components, subjects) = (current.components.clone(), current.subjects.clone());
+    next(Some(current), provenance, BaselineOrigin::Rules, components, subjects)
 }
 
 pub(crate) fn next(
     before: Option<&Baseline>,
-    maker: Maker,
+    provenance: Maker,
     origin: BaselineOrigin,
     components: BTreeMap<AbsolutePath, Component>,
     subjects: BTreeMap<String, Subject>,
 ) -> Baseline {
-    let Maker { cluster, made, by, reason, expires } = maker;
+    let Maker { cluster, made, by, reason, expires } = provenance;
     let generation = before.map_or(BaselineGeneration(1), |before| before.generation.next());
     let known = before.map(|before| former_contents(before, &components)).unwrap_or_default();
     let (floors, order, waivers) = before
         .map(|before| (before.floors.clone(), before.order.clone(), before.waivers.clone()))
         .unwrap_or_default();
     let bundles = before.map(|before| before.bundles.clone()).unwrap_or_default();
-    // What is validated now needs no leave.
+    // Drop expired waivers.
     let waivers = waivers.into_iter().filter(|waiver| made < waiver.until).collect();
     Baseline {
         cluster,
@@ -184,35 +184,35 @@ pub(crate) fn next(
     }
 }
 
-/// The former contents of files that have changed since, the latest first.
+/// Returns the earlier contents of files that have since changed, newest first.
 fn former_contents(
     before: &Baseline,
     components: &BTreeMap<AbsolutePath, Component>,
 ) -> BTreeMap<AbsolutePath, Vec<KnownContent>> {
     let mut known: BTreeMap<AbsolutePath, Vec<KnownContent>> = BTreeMap::new();
-    let of_before = before.components.iter().map(|(path, it)| {
-        let (content, package) = (it.content.clone(), it.package.clone());
+    let of_before = before.components.iter().map(|(path, component)| {
+        let (content, package) = (component.content.clone(), component.package.clone());
         (path, KnownContent { generation: before.generation, content, package })
     });
-    let earlier = before.known.iter().flat_map(|(path, all)| all.iter().map(move |it| (path, it.clone())));
-    for (path, one) in of_before.chain(earlier) {
-        // A file of which nobody stands on any content any more is forgotten.
+    let earlier = before.known.iter().flat_map(|(path, all)| all.iter().map(move |entry| (path, entry.clone())));
+    for (path, former) in of_before.chain(earlier) {
+        // Forget files that are no longer in the baseline.
         let Some(now) = components.get(path) else { continue };
         let all = known.entry(path.clone()).or_default();
-        let is_new = now.content != one.content && all.iter().all(|other| other.content != one.content);
+        let is_new = now.content != former.content && all.iter().all(|other| other.content != former.content);
         if is_new && all.len() < KNOWN_MAX {
-            all.push(one);
+            all.push(former);
         }
     }
     known.retain(|_, all| !all.is_empty());
     known
 }
 
-fn is_same(one: &Component, other: &Component) -> bool {
-    (&one.content, one.mode, one.uid, one.gid) == (&other.content, other.mode, other.uid, other.gid)
+fn is_same(left: &Component, right: &Component) -> bool {
+    (&left.content, left.mode, left.uid, left.gid) == (&right.content, right.mode, right.uid, right.gid)
 }
 
-/// The files that each subject depends on, on any of these nodes.
+/// Returns the files that each subject depends on, merged over all `nodes`.
 fn subjects(nodes: &BTreeMap<NodeName, NodeInventory>) -> BTreeMap<String, Subject> {
     let mut subjects: BTreeMap<String, Subject> = BTreeMap::new();
     for (name, subject) in nodes.values().flat_map(|node| &node.subjects) {

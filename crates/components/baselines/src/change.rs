@@ -1,10 +1,10 @@
-//! Differences between two baselines: the direction of each (newer, older, unknown), and the signatures that
-//! they need.
+//! Differences between two baselines: the direction of each change (newer, older, unknown) and the signatures that
+//! the changes require.
 //!
-//! One who may sign suffices for what only gets newer. What gets older, or of which nobody can say which way it
-//! went, needs a second one, as soon as two are enrolled: it is what an attacker would do, and what somebody does
-//! by mistake at three in the morning. Going back to the baseline before within [`SOAK`] needs one, because that is
-//! what somebody does at three in the morning who is right.
+//! Upgrades require one signature. Downgrades and changes of unknown direction require a second signature once two
+//! signers are enrolled, because they are typical of both attacks and mistakes made under pressure. A rollback to
+//! the previous baseline within [`SOAK_PERIOD`] requires only one signature, because that is the correct emergency
+//! response to a bad update.
 
 use crate::compare::{self, Relation};
 use crate::inventory::Seen;
@@ -15,23 +15,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-/// So long a new baseline is on trial.
+/// How long a new baseline can be rolled back with a single signature.
 pub const SOAK: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Which way something went.
+/// The direction of a change to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
-    /// It is older.
+    /// The file was downgraded.
     Lowered,
-    /// It differs, and nobody can say which way.
+    /// The content differs, and the two versions cannot be ordered.
     Replaced,
-    /// It is newer.
+    /// The file was upgraded.
     Raised,
-    /// It was not there before.
+    /// The file was added.
     Added,
-    /// It is not there any more.
+    /// The file was removed.
     Removed,
-    /// It holds the same, with other permissions or another owner.
+    /// The content is the same, but the permissions or the owner differ.
     Access,
 }
 
@@ -40,15 +40,15 @@ pub enum Direction {
 pub struct Change {
     /// Path of the file.
     pub path: AbsolutePath,
-    /// Whether it got newer, older, or cannot be ordered.
+    /// The direction of the change.
     pub direction: Direction,
-    /// What was there; nothing, if it is added.
+    /// Description of the old file; empty if the file was added.
     pub from: String,
-    /// What is there; nothing, if it is removed.
+    /// Description of the new file; empty if the file was removed.
     pub to: String,
 }
 
-/// The differences between two sets of components.
+/// Returns the differences between two sets of components.
 #[must_use]
 pub fn between(
     from: &BTreeMap<AbsolutePath, Component>,
@@ -57,15 +57,15 @@ pub fn between(
     let paths: BTreeSet<&AbsolutePath> = from.keys().chain(to.keys()).collect();
     let change = |path: &AbsolutePath| {
         let (was, is) = (from.get(path), to.get(path));
-        let said = |component: Option<&Component>| component.map_or_else(String::new, compare::described);
+        let describe = |component: Option<&Component>| component.map_or_else(String::new, compare::described);
         let (direction, was, is) = match (was, is) {
             (None, None) => return None,
-            (None, is) => (Direction::Added, String::new(), said(is)),
-            (was, None) => (Direction::Removed, said(was), String::new()),
+            (None, is) => (Direction::Added, String::new(), describe(is)),
+            (was, None) => (Direction::Removed, describe(was), String::new()),
             (Some(was), Some(is)) => {
                 let direction = direction(was, is)?;
-                let said = |it| if direction == Direction::Access { access(it) } else { said(Some(it)) };
-                (direction, said(was), said(is))
+                let describe = |component| if direction == Direction::Access { access(component) } else { describe(Some(component)) };
+                (direction, describe(was), describe(is))
             }
         };
         Some(Change { path: path.clone(), direction, from: was, to: is })
@@ -90,18 +90,18 @@ fn access(component: &Component) -> String {
     format!("mode {:04o}, owner {}:{}", component.mode, component.uid, component.gid)
 }
 
-/// The signatures and reasons that a new baseline needs.
+/// The signatures and justification that a new baseline requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Needed {
-    /// So many who may sign.
+    /// Number of enrolled signers who must sign.
     pub signers: usize,
-    /// A reason, and until when it is to hold.
+    /// Whether a reason and an expiry time are required.
     pub reason: bool,
-    /// What is lowered, in words; empty, if nothing is.
+    /// Descriptions of the downgrades; empty if there are none.
     pub lowered: Vec<String>,
 }
 
-/// What a baseline needs that comes after another one. `enrolled` is how many may sign now.
+/// Determines the approval that `next` requires to replace `before`. `enrolled` is the number of valid signers.
 #[must_use]
 pub fn needed(before: Option<&Baseline>, next: &Baseline, enrolled: usize, now: Timestamp) -> Needed {
     let Some(before) = before else { return Needed { signers: 1, reason: false, lowered: Vec::new() } };
@@ -121,13 +121,13 @@ pub fn needed(before: Option<&Baseline>, next: &Baseline, enrolled: usize, now: 
             .order
             .iter()
             .filter(|rule| !next.order.contains(rule))
-            .map(|rule| format!("the rule that {} comes before {}", rule.first, rule.then)),
+            .map(|rule| format!("the rule that {} must be installed before {}", rule.first, rule.then)),
     );
     let is_lowering = !lowered.is_empty();
-    let on_trial = now < before.made.plus(SOAK);
+    let in_soak_period = now < before.made.plus(SOAK);
     let is_one_back =
         matches!(next.origin, BaselineOrigin::Rollback { to } if to.next() == before.generation);
-    let signers = if is_lowering && enrolled > 1 && !(is_one_back && on_trial) { 2 } else { 1 };
+    let signers = if is_lowering && enrolled > 1 && !(is_one_back && in_soak_period) { 2 } else { 1 };
     Needed { signers, reason: is_lowering, lowered }
 }
 

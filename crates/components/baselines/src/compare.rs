@@ -1,17 +1,16 @@
-//! Compares a file's content with its expected content: the same, older, newer, or foreign (it cannot be
-//! ordered).
+//! Classifies a file relative to its expected content: same, older, newer, or foreign (no version order exists).
 //!
-//! Nothing counts as newer because somebody failed to understand it. It does only where one of these says so:
+//! An unrecognized file never counts as newer. A file is newer only in these cases:
 //!
-//! 1. Both belong to the same package, its version is later by its makers' rules, and what the package manager has
-//!    noted of the file does not speak against it.
-//! 2. Neither belongs to any package, and it is a library that defines all that the other one does, and more.
-//! 3. Neither belongs to any package, and it is a link to a later version of the same name (`libx.so.4.1` for
-//!    `libx.so.4.0`).
+//! 1. Both files belong to the same package, the package version is later by the package manager's rules, and the
+//!    package manager's recorded checksum does not contradict the file.
+//! 2. Neither file belongs to a package, and the file is a library that defines a strict superset of the symbols.
+//! 3. Neither file belongs to a package, and the file is a symlink to a later version of the same name
+//!    (`libx.so.4.1` instead of `libx.so.4.0`).
 //!
-//! *Older* is said more easily, since it keeps a node from nothing that *foreign* would not: also a file that
-//! belongs to another package now, or to none, is older if it is a library that lacks symbols, or a link to an
-//! earlier version.
+//! The test for *older* is less strict, because *older* and *foreign* have the same effect on readiness. A library
+//! that lacks symbols, or a symlink to an earlier version, is older even if it now belongs to another package or to
+//! no package.
 
 use crate::inventory::Seen;
 use crate::symbols;
@@ -22,13 +21,13 @@ use std::cmp::Ordering;
 /// The relation of a file to its expected content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Relation {
-    /// It holds the same.
+    /// The content is identical.
     Same,
-    /// It is older.
+    /// The file is older than expected.
     Older,
-    /// It is newer.
+    /// The file is newer than expected.
     Newer,
-    /// Nobody knows what it is.
+    /// The content differs and cannot be ordered.
     Foreign,
 }
 
@@ -47,31 +46,31 @@ pub fn relation(expected: &Component, seen: &Seen) -> Relation {
         },
         _ => {}
     }
-    let by_itself = by_symbols(expected, found).or_else(|| links(&expected.content, &found.content));
-    let is_nobodys = expected.package.is_none() && found.package.is_none();
-    match by_itself {
+    let by_content = by_symbols(expected, found).or_else(|| links(&expected.content, &found.content));
+    let is_unpackaged = expected.package.is_none() && found.package.is_none();
+    match by_content {
         Some(Ordering::Less) => Relation::Older,
-        Some(Ordering::Greater) if is_nobodys => Relation::Newer,
+        Some(Ordering::Greater) if is_unpackaged => Relation::Newer,
         _ => Relation::Foreign,
     }
 }
 
-/// Whether the second version of a package is before or after the first.
+/// Compares two package versions. Returns `Less` if the second argument is older than the first.
 #[must_use]
 pub fn packages(was: &PackageVersion, is: &PackageVersion) -> Option<Ordering> {
     version(is)?.order(&version(was)?)
 }
 
-/// A package's version, if it is one.
+/// Parses a package's version. Returns `None` if it is invalid in the package's scheme.
 #[must_use]
 pub fn version(package: &PackageVersion) -> Option<Version> {
     Version::parse(scheme(package.scheme), &package.version).ok()
 }
 
-/// The rules by which a package manager orders versions.
+/// Returns the version scheme of a package manager.
 #[must_use]
-pub fn scheme(of: PackageScheme) -> Scheme {
-    match of {
+pub fn scheme(package_scheme: PackageScheme) -> Scheme {
+    match package_scheme {
         PackageScheme::Dpkg => Scheme::Dpkg,
         PackageScheme::Rpm => Scheme::Rpm,
     }
@@ -82,22 +81,22 @@ fn by_symbols(expected: &Component, found: &Component) -> Option<Ordering> {
         (Some(was), Some(is)) => symbols::order(is, was),
         _ => None,
     };
-    // The same symbols in another build say nothing, nor do the same versions.
-    let is_told = |order: &Ordering| *order != Ordering::Equal;
-    by_sets.filter(is_told).or_else(|| {
+    // Equal symbols or symbol versions give no information about the order of two different builds.
+    let is_decisive = |order: &Ordering| *order != Ordering::Equal;
+    by_sets.filter(is_decisive).or_else(|| {
         let read = |component: &Component| Version::parse(Scheme::Symbols, &component.defines.join(" ")).ok();
-        read(found)?.order(&read(expected)?).filter(is_told)
+        read(found)?.order(&read(expected)?).filter(is_decisive)
     })
 }
 
-/// Links to numbered versions of one name.
+/// Compares two symlinks whose targets are numbered versions of the same name.
 fn links(expected: &Content, found: &Content) -> Option<Ordering> {
     let (Content::Link(was), Content::Link(is)) = (expected, found) else { return None };
     let ((stem, was), (other, is)) = (numbered(was)?, numbered(is)?);
     (stem == other).then(|| is.cmp(&was)).filter(|order| *order != Ordering::Equal)
 }
 
-/// `libx.so.4.0` as `libx.so` and 4, 0.
+/// Splits `libx.so.4.0` into `libx.so` and `[4, 0]`.
 fn numbered(target: &str) -> Option<(&str, Vec<u64>)> {
     let is_number = |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     let count = target.rsplit('.').take_while(is_number).count();
@@ -110,18 +109,18 @@ fn numbered(target: &str) -> Option<(&str, Vec<u64>)> {
     Some((stem, numbers.ok()?))
 }
 
-/// A component in a few words: its package and version, or what else identifies it.
+/// Describes a component briefly: by package and version if it has a package, and by content.
 #[must_use]
 pub fn described(component: &Component) -> String {
-    let held = held(component);
+    let content = held(component);
     match (&component.package, &component.content) {
-        (Some(package), _) => format!("{} {} ({held})", package.name, package.version),
-        (None, Content::Link(_)) => held,
-        (None, Content::Blake3(_)) => format!("a file of no package ({held})"),
+        (Some(package), _) => format!("{} {} ({content})", package.name, package.version),
+        (None, Content::Link(_)) => content,
+        (None, Content::Blake3(_)) => format!("an unpackaged file ({content})"),
     }
 }
 
-/// A text that identifies a component by its content alone.
+/// Describes a component by its content alone.
 pub(crate) fn held(component: &Component) -> String {
     match &component.content {
         Content::Link(target) => format!("a link to {target}"),

@@ -1,18 +1,18 @@
 //! Decides whether an installer's change is allowed or refused.
 //!
-//! What is stopped is what broke clusters in 1999 and does so every week: *something older over something newer*
-//! that was validated, and what is below its floor or was taken back. Nothing else: security updates must flow, and
-//! a guard that cries wolf is removed. So what cannot be ordered is let through, and found by [`crate::judge`]
-//! afterwards.
+//! The guard refuses the kind of change that broke clusters in 1999 and still does: a downgrade of a validated
+//! component. It also refuses versions that are below their floor or withdrawn. It refuses nothing else, because
+//! security updates must not be blocked, and administrators disable a guard that raises false alarms. Changes that
+//! cannot be ordered are therefore allowed, and [`crate::evaluation`] detects them afterwards.
 //!
-//! | Refused | When |
+//! | Reason | Condition |
 //! |---|---|
-//! | [`RefusalReason::Older`] | the version is before the validated one, and before the one that is installed, if one is |
-//! | [`RefusalReason::BelowFloor`] | the version is before the package's floor |
-//! | [`RefusalReason::Withdrawn`] | the version is one from which the cluster went back |
-//! | [`RefusalReason::OlderFile`] | another package brings a file of the baseline, and brings it older |
+//! | [`RefusalReason::Older`] | The version is older than the validated version and any installed version. |
+//! | [`RefusalReason::BelowFloor`] | The version is older than the package's floor. |
+//! | [`RefusalReason::Withdrawn`] | The cluster was rolled back from this version. |
+//! | [`RefusalReason::OlderFile`] | The package contains an older copy of a baseline file that it does not own. |
 //!
-//! It decides for nobody who has a [`Permit`].
+//! A package that is covered by a [`Permit`] is not checked.
 
 use crate::compare::{self, Relation};
 use crate::inventory::Seen;
@@ -24,70 +24,70 @@ use std::collections::BTreeMap;
 /// The change that an installer is about to make to one package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offer {
-    /// The package, in the version that would be there afterwards.
+    /// The package, with the version to be installed.
     pub package: PackageVersion,
-    /// The version that is installed now, if one is.
+    /// The currently installed version, if any.
     pub installed: Option<String>,
-    /// Files of the baseline that it would put there, as far as that is known.
+    /// The baseline files that the package would install, if known.
     pub files: BTreeMap<AbsolutePath, Component>,
-    /// What it is read from, for people.
+    /// The source of the package, for display.
     pub source: String,
 }
 
 /// The reason for a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RefusalReason {
-    /// It is older than what was validated.
+    /// The version is older than the validated version.
     Older {
         /// The validated version.
         validated: String,
     },
-    /// It is older than what is fit for use at all.
+    /// The version is older than the package's floor.
     BelowFloor {
-        /// The oldest version that is fit for use.
+        /// The minimum allowed version.
         floor: String,
-        /// Why, as whoever set it said.
+        /// The reason that was recorded with the floor.
         reason: String,
     },
-    /// It is what the cluster went back from.
+    /// The cluster was rolled back from this version.
     Withdrawn {
-        /// What was validated instead.
+        /// The validated version.
         validated: String,
     },
-    /// It brings a file older than the one that was validated, which another package brought, or none.
+    /// The package contains an older copy of a validated file that belongs to another package or to no package.
     OlderFile {
-        /// What it would put there.
+        /// Description of the file in the package.
         brings: String,
-        /// What was validated.
+        /// Description of the validated file.
         validated: String,
     },
 }
 
-/// One package that is not to be installed.
+/// A package that must not be installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// The refused package.
     pub package: PackageVersion,
-    /// The version that is installed now, if one is.
+    /// The currently installed version, if any.
     pub installed: Option<String>,
-    /// What it is read from.
+    /// The source of the package, for display.
     pub source: String,
-    /// A file of the baseline that stands on it, where one is known.
+    /// An affected baseline file, if one is known.
     pub file: Option<AbsolutePath>,
-    /// Which kinds of resources stand on that file.
+    /// The subjects (kinds of resources) that depend on `file`.
     pub subjects: Vec<String>,
     /// The reason for the refusal.
     pub why: RefusalReason,
 }
 
-/// The offers that an installer may not carry out, each with the reason.
+/// Returns a refusal for each offer that the installer must not carry out.
 #[must_use]
 pub fn refusals(baseline: &Baseline, offers: &[Offer], permits: &[Permit], now: Timestamp) -> Vec<Refusal> {
     let is_permitted = |offer: &Offer| permits.iter().any(|permit| permits_it(permit, &offer.package, now));
     offers.iter().filter(|offer| !is_permitted(offer)).filter_map(|offer| refusal(baseline, offer)).collect()
 }
 
-/// Whether a permit covers this.
+/// Returns whether `permit` covers this package version and has not expired.
 #[must_use]
 pub fn permits_it(permit: &Permit, package: &PackageVersion, now: Timestamp) -> bool {
     permit.package == package.name
@@ -96,28 +96,28 @@ pub fn permits_it(permit: &Permit, package: &PackageVersion, now: Timestamp) -> 
 }
 
 fn refusal(baseline: &Baseline, offer: &Offer) -> Option<Refusal> {
-    let (file, why) = by_version(baseline, offer).or_else(|| by_file(baseline, offer))?;
-    let stands =
-        |subject: &&model::stored::Subject| file.as_ref().is_some_and(|it| subject.files.contains(it));
-    let subjects = baseline.subjects.iter().filter(|(_, subject)| stands(subject));
+    let (file, cause) = by_version(baseline, offer).or_else(|| by_file(baseline, offer))?;
+    let depends_on_file =
+        |subject: &&model::stored::Subject| file.as_ref().is_some_and(|path| subject.files.contains(path));
+    let subjects = baseline.subjects.iter().filter(|(_, subject)| depends_on_file(subject));
     Some(Refusal {
         package: offer.package.clone(),
         installed: offer.installed.clone(),
         source: offer.source.clone(),
         subjects: subjects.map(|(name, _)| name.clone()).collect(),
         file,
-        why,
+        why: cause,
     })
 }
 
-/// By the versions of the package itself.
+/// Checks the package version against the floor, the validated version and the withdrawn versions.
 fn by_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, RefusalReason)> {
     let validated = validated(baseline, &offer.package);
     let file = validated.map(|(path, _)| path.clone());
     if let Some(floor) = baseline.floors.get(&offer.package.name) {
-        let least =
+        let minimum =
             PackageVersion { version: floor.version.clone(), scheme: floor.scheme, ..offer.package.clone() };
-        if order(&offer.package, &least) == Some(Ordering::Less) {
+        if order(&offer.package, &minimum) == Some(Ordering::Less) {
             let (floor, reason) = (floor.version.clone(), floor.reason.clone());
             return Some((file, RefusalReason::BelowFloor { floor, reason }));
         }
@@ -128,7 +128,7 @@ fn by_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath
         order(&offer.package, &installed) != Some(Ordering::Less)
     });
     match order(&offer.package, validated)? {
-        // Whoever has something older still comes nearer to what was validated.
+        // Upgrading an even older installed version moves towards the validated version, so it is allowed.
         Ordering::Less if !is_later_than_installed => {
             Some((file, RefusalReason::Older { validated: validated.version.clone() }))
         }
@@ -139,68 +139,69 @@ fn by_version(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath
     }
 }
 
-/// A file of the baseline with the version of its package that was validated: the latest, where files differ in it.
+/// Returns the validated version of a package and one of its baseline files. If its files have different versions,
+/// returns the latest.
 fn validated<'a>(
     baseline: &'a Baseline,
     package: &PackageVersion,
 ) -> Option<(&'a AbsolutePath, &'a PackageVersion)> {
-    let of_it = baseline.components.iter().filter_map(|(path, it)| Some((path, it.package.as_ref()?)));
-    of_it
-        .filter(|(_, it)| it.name == package.name && it.scheme == package.scheme)
-        .reduce(|one, other| if order(other.1, one.1) == Some(Ordering::Greater) { other } else { one })
+    let packaged = baseline.components.iter().filter_map(|(path, component)| Some((path, component.package.as_ref()?)));
+    packaged
+        .filter(|(_, owner)| owner.name == package.name && owner.scheme == package.scheme)
+        .reduce(|latest, other| if order(other.1, latest.1) == Some(Ordering::Greater) { other } else { latest })
 }
 
-/// Whether the cluster went back from this version: an earlier baseline had it, and the present one has an older one
-/// because somebody said so.
+/// Returns whether an earlier baseline contained this version. If the version is also newer than the validated one,
+/// an administrator has deliberately rolled it back.
 fn is_withdrawn(baseline: &Baseline, package: &PackageVersion) -> bool {
-    let is_it = |known: &KnownContent| known.package.as_ref() == Some(package);
-    baseline.known.values().flatten().any(is_it)
+    let has_version = |known: &KnownContent| known.package.as_ref() == Some(package);
+    baseline.known.values().flatten().any(has_version)
 }
 
-/// By the files that a package would put in the place of another one's.
+/// Checks the files that the package would overwrite but does not own.
 fn by_file(baseline: &Baseline, offer: &Offer) -> Option<(Option<AbsolutePath>, RefusalReason)> {
-    offer.files.iter().find_map(|(path, brings)| {
+    offer.files.iter().find_map(|(path, incoming)| {
         let validated = baseline.components.get(path)?;
-        // What a package brings of its own is told by its version.
+        // The package's own files are covered by the version check.
         if validated.package.as_ref().is_some_and(|package| package.name == offer.package.name) {
             return None;
         }
         let known = baseline.known.get(path).into_iter().flatten();
-        let was_before = known.into_iter().any(|known| known.content == brings.content);
-        let seen = Seen { component: brings.clone(), as_packaged: None };
+        let was_before = known.into_iter().any(|known| known.content == incoming.content);
+        let seen = Seen { component: incoming.clone(), as_packaged: None };
         let is_older = was_before || compare::relation(validated, &seen) == Relation::Older;
         is_older.then(|| {
-            // Whose the new one would be is said already.
-            let (brings, validated) = (compare::held(brings), compare::described(validated));
-            (Some(path.clone()), RefusalReason::OlderFile { brings, validated })
+            // The message already names the incoming package, so describe only the content.
+            let (incoming, validated) = (compare::held(incoming), compare::described(validated));
+            (Some(path.clone()), RefusalReason::OlderFile { brings: incoming, validated })
         })
     })
 }
 
-fn order(one: &PackageVersion, other: &PackageVersion) -> Option<Ordering> {
-    compare::packages(other, one)
+fn order(left: &PackageVersion, right: &PackageVersion) -> Option<Ordering> {
+    compare::packages(right, left)
 }
 
-/// The packages of a baseline, each with the oldest version that the guard lets through.
+/// Returns the minimum version that the guard allows for each package of a baseline.
 #[must_use]
 pub fn least(baseline: &Baseline) -> BTreeMap<String, PackageVersion> {
-    let mut least: BTreeMap<String, PackageVersion> = BTreeMap::new();
-    let of_files = baseline.components.values().filter_map(|it| it.package.clone());
+    let mut minimums: BTreeMap<String, PackageVersion> = BTreeMap::new();
+    let of_files = baseline.components.values().filter_map(|component| component.package.clone());
     let of_floors = baseline.floors.iter().map(|(name, floor)| PackageVersion {
         name: name.clone(),
         version: floor.version.clone(),
         scheme: floor.scheme,
     });
-    for one in of_files.chain(of_floors) {
-        match least.get(&one.name) {
-            Some(there) if order(&one, there) != Some(Ordering::Greater) => {}
-            _ => drop(least.insert(one.name.clone(), one)),
+    for package in of_files.chain(of_floors) {
+        match minimums.get(&package.name) {
+            Some(existing) if order(&package, existing) != Some(Ordering::Greater) => {}
+            _ => drop(minimums.insert(package.name.clone(), package)),
         }
     }
-    least
+    minimums
 }
 
-/// Versions from which the cluster went back, by package.
+/// Returns the versions that the cluster was rolled back from, by package name.
 #[must_use]
 pub fn withdrawn(baseline: &Baseline) -> BTreeMap<String, Vec<String>> {
     let mut withdrawn: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -217,15 +218,15 @@ pub fn withdrawn(baseline: &Baseline) -> BTreeMap<String, Vec<String>> {
 }
 
 impl Refusal {
-    /// The text for people: a sentence without a full stop.
+    /// Formats the refusal for display, as a sentence without a full stop.
     #[must_use]
     pub fn sentence(&self, generation: u64) -> String {
         let PackageVersion { name, version, .. } = &self.package;
         let installed = match &self.installed {
-            Some(installed) => format!("installed is {installed}"),
-            None => "it is not installed".to_owned(),
+            Some(installed) => format!("the installed version is {installed}"),
+            None => "the package is not installed".to_owned(),
         };
-        let why = match &self.why {
+        let cause = match &self.why {
             RefusalReason::Older { validated } => {
                 format!("is older than {validated}, which baseline {generation} validated; {installed}")
             }
@@ -236,16 +237,17 @@ impl Refusal {
                 format!("is below the floor {floor} of baseline {generation} ({reason}); {installed}")
             }
             RefusalReason::Withdrawn { validated } => format!(
-                "is what the cluster went back from; baseline {generation} validated {validated}; {installed}"
+                "was withdrawn by a rollback, and baseline {generation} validated {validated}; {installed}"
             ),
-            RefusalReason::OlderFile { brings, validated } => {
+            RefusalReason::OlderFile { brings: incoming, validated } => {
                 let path = self.file.as_ref().map(ToString::to_string).unwrap_or_default();
                 format!(
-                    "would put an older {path} over the validated one: {brings}; baseline {generation} has {validated}"
+                    "would replace the validated {path} with an older file ({incoming}); baseline {generation} has \
+                     {validated}"
                 )
             }
         };
-        format!("{name} {version} {why}")
+        format!("{name} {version} {cause}")
     }
 }
 

@@ -1,45 +1,45 @@
-//! The inventory of a node: the files that were found there, as values.
+//! The inventory of a node: the files found on it, as plain values.
 
 use model::stored::{Component, Content, PackageVersion};
 use model::{AbsolutePath, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Everything that was found out about a node's components at one moment.
+/// A snapshot of a node's components.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Inventory {
-    /// Every file that was looked for.
+    /// The state of every path that was checked.
     pub files: BTreeMap<AbsolutePath, PathContent>,
-    /// How the files that something stands on fit each other now, by subject.
+    /// The current result of dependency resolution, by subject.
     pub resolutions: BTreeMap<String, Resolution>,
-    /// The packages that are installed, as far as the baseline names them.
+    /// The installed versions of the packages that the baseline names.
     pub packages: BTreeMap<String, PackageVersion>,
-    /// When packages were installed or changed last, as far as that is of interest.
+    /// The time at which each relevant package was last installed or changed.
     pub installed: BTreeMap<String, Timestamp>,
 }
 
 /// The content of a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathContent {
-    /// Nothing.
+    /// The path does not exist.
     Missing,
-    /// Something that cannot be read; why.
+    /// The file cannot be read, for the given reason.
     Unreadable(String),
-    /// This.
+    /// The file exists and was read.
     There(Box<Seen>),
 }
 
-/// A file as it is.
+/// A file found on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
-    /// The component as it is on the disk.
+    /// The component as it is on disk.
     pub component: Component,
-    /// Whether it is what its package brought, by the checksum that the package manager has noted. Nothing: it has
-    /// noted none. It can be edited, so it only ever speaks against a file.
+    /// Whether the file matches the checksum recorded by the package manager; `None` if none is recorded. The
+    /// checksum can be edited, so it is only used to reject a file, never to trust one.
     pub as_packaged: Option<bool>,
 }
 
 impl PathContent {
-    /// The component, if one is there.
+    /// Returns the component if the file exists and is readable.
     #[must_use]
     pub fn component(&self) -> Option<&Component> {
         match self {
@@ -48,18 +48,18 @@ impl PathContent {
         }
     }
 
-    /// The content of the file, if it is there.
+    /// Returns the content if the file exists and is readable.
     #[must_use]
     pub fn content(&self) -> Option<&Content> {
         self.component().map(|component| &component.content)
     }
 }
 
-/// The files that a subject depends on now.
+/// The files that a subject currently depends on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Resolution {
-    /// The files.
+    /// The resolved dependencies.
     pub files: BTreeSet<AbsolutePath>,
-    /// What does not fit, in words.
+    /// Descriptions of unresolved dependencies, such as missing libraries or symbols.
     pub problems: BTreeSet<String>,
 }

@@ -1,10 +1,10 @@
-//! Judges a node's inventory against a baseline: the differences, and the resources for which the node is
-//! ready.
+//! Evaluates a node's inventory against a baseline: finds the differences and derives the node's readiness for each
+//! resource.
 //!
-//! Only what is known to be wrong keeps a resource from a node: a file that is missing, older, below its floor,
-//! taken back, foreign, shadowed by another, without a permission that it needs, or that does not fit those beside
-//! it. What is merely not approved yet only lets other nodes go before: otherwise an ordinary night of updates on
-//! all nodes would leave no node ready.
+//! Only a known fault excludes a resource from a node: a file that is missing, older, below its floor, withdrawn,
+//! foreign, shadowed, lacking a required permission, or incompatible with its dependencies. A file that is merely
+//! not yet validated only lowers the node's preference. Otherwise a routine update of all nodes would leave no node
+//! ready.
 
 mod class;
 mod files;
@@ -19,73 +19,73 @@ use model::stored::{Baseline, FindingRecord, ReadinessDegree, ReadinessVerdict, 
 use model::{AbsolutePath, ContentHash, NodeName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The input of a judgement.
+/// The input of an evaluation.
 #[derive(Debug, Clone, Copy)]
 pub struct Question<'a> {
-    /// By what.
+    /// The baseline to compare with.
     pub baseline: &'a Baseline,
-    /// What the node has.
+    /// The node's inventory.
     pub inventory: &'a Inventory,
-    /// What might run there, as `GROUP/RESOURCE`, and the subject that it stands on. One that the baseline does
-    /// not know is passed over.
+    /// Maps each resource that can run on the node (`GROUP/RESOURCE`) to the subject that it depends on. Subjects
+    /// that the baseline does not contain are ignored.
     pub resources: &'a BTreeMap<String, String>,
-    /// Which node it is.
+    /// The node being evaluated.
     pub node: &'a NodeName,
-    /// The present time.
+    /// The current time.
     pub now: Timestamp,
-    /// A package manager is at work: what it has not finished yet is no verdict on what it will have made.
+    /// Whether a package manager is running. Its intermediate states do not indicate the final result.
     pub installing: bool,
 }
 
 /// A difference between a node and the baseline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
-    /// How bad it is.
+    /// The class of the difference, which determines its severity.
     pub class: Class,
-    /// Which file; where files do not fit each other, whose.
+    /// The path of the file, the subject (for unresolved dependencies), or the package (for a wrong order).
     pub what: String,
-    /// What was validated.
+    /// Description of the validated state.
     pub expected: String,
-    /// The present content or state.
+    /// Description of the current state.
     pub found: String,
-    /// Who stands on it, as `GROUP/RESOURCE`.
+    /// The affected resources, as `GROUP/RESOURCE`.
     pub resources: BTreeSet<String>,
 }
 
-/// The result of a judgement.
+/// The result of an evaluation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
-    /// What differs, the worst first.
+    /// The differences, most severe first.
     pub findings: Vec<Finding>,
-    /// The resources that the node is not as ready for as it might be.
+    /// The resources for which the node is not fully ready.
     pub resources: BTreeMap<String, ReadinessVerdict>,
-    /// One hash over what the baseline has of what might run there.
+    /// The root hash of the baseline files needed by the resources that can run on the node.
     pub expected: ContentHash,
-    /// The same over what the node has: equal, if nothing differs.
+    /// The root hash of the same files on the node; equal to `expected` if nothing differs.
     pub root: ContentHash,
 }
 
-/// Holds a node against a baseline.
+/// Evaluates a node's inventory against a baseline.
 #[must_use]
-pub fn judge(question: &Question<'_>) -> Judgement {
-    let stands = standing_on(question);
+pub fn judge(input: &Question<'_>) -> Judgement {
+    let dependents = standing_on(input);
     let mut findings: Vec<Finding> = Vec::new();
-    for (path, resources) in stands.files() {
-        findings.extend(files::of_file(question, path).map(|found| found.on(path, &resources)));
+    for (path, resources) in dependents.files() {
+        findings.extend(files::of_file(input, path).map(|found| found.on(path, &resources)));
     }
-    for (name, (subject, resources)) in &stands.subjects {
+    for (name, (subject, resources)) in &dependents.subjects {
         findings.extend(
-            files::beside(question, name, subject)
+            files::beside(input, name, subject)
                 .into_iter()
                 .map(|(path, found)| found.on(&path, resources)),
         );
-        findings.extend(broken(question, name, subject, resources));
+        findings.extend(broken(input, name, subject, resources));
     }
-    findings.extend(files::out_of_order(question, &stands.files()));
-    // Several subjects may have found the same.
+    findings.extend(files::out_of_order(input, &dependents.files()));
+    // Several subjects can produce the same finding.
     let mut merged: BTreeMap<(Class, String, String, String), BTreeSet<String>> = BTreeMap::new();
-    for one in findings {
-        merged.entry((one.class, one.what, one.expected, one.found)).or_default().extend(one.resources);
+    for finding in findings {
+        merged.entry((finding.class, finding.what, finding.expected, finding.found)).or_default().extend(finding.resources);
     }
     let findings: Vec<Finding> = merged
         .into_iter()
@@ -97,12 +97,12 @@ pub fn judge(question: &Question<'_>) -> Judgement {
             resources,
         })
         .collect();
-    let resources = verdicts(question.baseline, &findings);
-    let (expected, root) = roots(question, &stands);
+    let resources = verdicts(input.baseline, &findings);
+    let (expected, root) = roots(input, &dependents);
     Judgement { findings, resources, expected, root }
 }
 
-/// The subjects that depend on each file of the baseline.
+/// The subjects in use on the node, each with the resources that depend on it.
 struct Standing<'a> {
     subjects: BTreeMap<&'a str, (&'a Subject, BTreeSet<String>)>,
 }
@@ -119,10 +119,10 @@ impl<'a> Standing<'a> {
     }
 }
 
-fn standing_on<'a>(question: &Question<'a>) -> Standing<'a> {
+fn standing_on<'a>(input: &Question<'a>) -> Standing<'a> {
     let mut subjects: BTreeMap<&str, (&Subject, BTreeSet<String>)> = BTreeMap::new();
-    for (resource, name) in question.resources {
-        if let Some((name, subject)) = question.baseline.subjects.get_key_value(name) {
+    for (resource, name) in input.resources {
+        if let Some((name, subject)) = input.baseline.subjects.get_key_value(name) {
             let entry = subjects.entry(name).or_insert_with(|| (subject, BTreeSet::new()));
             entry.1.insert(resource.clone());
         }
@@ -130,14 +130,14 @@ fn standing_on<'a>(question: &Question<'a>) -> Standing<'a> {
     Standing { subjects }
 }
 
-/// Libraries that do not fit each other on the node, and did when they were validated.
+/// Reports the dependency problems of a subject that did not exist when it was validated.
 fn broken(
-    question: &Question<'_>,
+    input: &Question<'_>,
     name: &str,
     subject: &Subject,
     resources: &BTreeSet<String>,
 ) -> Option<Finding> {
-    let resolution = question.inventory.resolutions.get(name)?;
+    let resolution = input.inventory.resolutions.get(name)?;
     let new: Vec<&str> = resolution.problems.difference(&subject.problems).map(String::as_str).collect();
     let first = new.first()?;
     let more = match new.len() {
@@ -145,9 +145,9 @@ fn broken(
         count => format!("; and {} more", count - 1),
     };
     Some(Finding {
-        class: if question.installing { Class::Installing } else { Class::Broken },
+        class: if input.installing { Class::Installing } else { Class::Broken },
         what: name.to_owned(),
-        expected: "files that fit each other".to_owned(),
+        expected: "compatible dependencies".to_owned(),
         found: format!("{first}{more}"),
         resources: resources.clone(),
     })
@@ -173,36 +173,37 @@ fn verdicts(baseline: &Baseline, findings: &[Finding]) -> BTreeMap<String, Readi
     worst.into_iter().map(verdict).collect()
 }
 
-fn roots(question: &Question<'_>, stands: &Standing<'_>) -> (ContentHash, ContentHash) {
+fn roots(input: &Question<'_>, dependents: &Standing<'_>) -> (ContentHash, ContentHash) {
     let nothing = PathContent::Missing;
     let is_optional =
-        |path: &AbsolutePath| stands.subjects.values().any(|(subject, _)| subject.optional.contains(path));
-    // What a node need not have counts only where it has it.
+        |path: &AbsolutePath| dependents.subjects.values().any(|(subject, _)| subject.optional.contains(path));
+    // An optional file is included only if the node has it.
     let has = |path: &AbsolutePath| {
-        question.inventory.files.get(path).is_some_and(|it| *it != PathContent::Missing)
+        input.inventory.files.get(path).is_some_and(|content| *content != PathContent::Missing)
     };
     let files: Vec<&AbsolutePath> =
-        stands.files().into_keys().filter(|path| !is_optional(path) || has(path)).collect();
-    let of_baseline = |path: &&AbsolutePath| question.baseline.components.get_key_value(*path);
+        dependents.files().into_keys().filter(|path| !is_optional(path) || has(path)).collect();
+    let of_baseline = |path: &&AbsolutePath| input.baseline.components.get_key_value(*path);
     let expected = root::expected(files.iter().filter_map(of_baseline));
-    let of_node = |path: &AbsolutePath| question.inventory.files.get(path).unwrap_or(&nothing);
+    let of_node = |path: &AbsolutePath| input.inventory.files.get(path).unwrap_or(&nothing);
     let found: BTreeMap<&AbsolutePath, &PathContent> =
         files.iter().filter(|path| of_baseline(path).is_some()).map(|path| (*path, of_node(path))).collect();
     (expected, root::found(&found))
 }
 
 impl Finding {
-    /// The text for people: a sentence without a full stop.
+    /// Formats the finding for display, as a sentence without a full stop. The console strips the prefix
+    /// `{what} is {class}: `, so keep that form.
     #[must_use]
     pub fn sentence(&self, generation: u64) -> String {
         let Self { class, what, expected, found, .. } = self;
         match class {
             Class::Broken => format!("{what} cannot be started: {found}"),
-            _ => format!("{what} is {class}: baseline {generation} has {expected}; found is {found}"),
+            _ => format!("{what} is {class}: baseline {generation} expects {expected}; found {found}"),
         }
     }
 
-    /// As it is kept.
+    /// Converts the finding to its stored form.
     #[must_use]
     pub fn record(&self, generation: u64) -> FindingRecord {
         let class = self.class.to_string();

@@ -1,19 +1,18 @@
-//! Baselines: compares a node's components with the validated ones. Pure decisions: what was found on a disk
-//! comes in as values.
+//! Baselines: compares a node's components with the validated ones. The crate is pure: the state of the disk is
+//! passed in as values.
 //!
-//! * [`version`]: which of two versions is the older one, by the rules of whoever made them.
-//! * [`compare`]: whether what a file holds is the same as, older or newer than what it should hold, or foreign.
-//! * [`judge`]: from a baseline and what a node has to findings, and to what the node is ready for.
-//! * [`capture`]: from what nodes have to the next baseline.
-//! * [`bundle`]: from a baseline and what a bundle brings to the next baseline, or to why not.
-//! * [`change`]: what differs between two baselines, which way, and who has to sign it.
-//! * [`signature`]: whether somebody who may has signed.
-//! * [`guard`]: whether an installer may do what it is about to do.
-//! * [`rollout`]: how nodes are brought to another set, one after the other.
-//! * [`root`]: one hash for what two nodes have, equal where nothing differs.
+//! * [`version`]: orders versions by the rules of their scheme.
+//! * [`compare`]: classifies a file as same, older, newer or foreign relative to its expected content.
+//! * [`evaluation`]: derives findings and readiness from a baseline and a node's inventory.
+//! * [`capture`]: builds the next baseline from the inventories of the nodes.
+//! * [`bundle`]: builds the next baseline from a bundle, or refuses the bundle.
+//! * [`change`]: lists the differences between two baselines and the signatures that they require.
+//! * [`signature`]: verifies signatures against the enrolled signers.
+//! * [`guard`]: decides whether an installer may make a change.
+//! * [`rollout`]: decides the next step in updating the nodes one at a time.
+//! * [`root`]: computes a root hash that is equal on nodes with identical components.
 //!
-//! What it deliberately does not do: it reads no file and no database of packages, and hashes nothing but what it
-//! is given.
+//! By design, the crate reads no files and no package databases, and hashes only the data passed to it.
 
 pub mod bundle;
 pub mod capture;

@@ -1,62 +1,62 @@
-//! Progress of a rollout, as the leader decides it: the next node, the nodes that have proven themselves, and
-//! the reason for waiting.
+//! The leader's decisions during a rollout: which node is next, whether a node has passed its soak stage, and why the
+//! rollout is waiting.
 //!
-//! What a node does in its turn it finds in the record and does by itself; here is decided only what takes a look at
-//! all of them. One at a time, and only while nobody else is away: a rollout must never be what takes the second node
-//! down.
+//! Each node reads its turn from the rollout record and performs the work itself. This module makes only the
+//! decisions that need a view of all nodes. Nodes are updated one at a time, and only while no other node is
+//! unavailable: a rollout must never take a second node out of service.
 
 use model::stored::{RolloutFailure, RolloutRecord, RolloutStage, RolloutState, RolloutTurn};
 use model::{NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// So long a node may take until it says, of its own components, that they are what they should be now.
+/// Time allowed from the start of the soak stage until the node reports that it is ready.
 const SAYS_SO: Duration = Duration::from_secs(120);
 
-/// So long a group may take to start on the node that is to be proven by it.
+/// Time allowed from the start of the soak stage until the trial group runs on the node.
 const STARTS: Duration = Duration::from_secs(900);
 
-/// The state of a member, as far as rollouts go.
+/// The state of a cluster member that is relevant to a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Member {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// It answers.
+    /// Whether the node is up.
     pub up: bool,
-    /// Somebody wants nothing to run there.
+    /// Whether the node is drained.
     pub drained: bool,
-    /// It has joined, and takes no part yet.
+    /// Whether the node has joined but is still in maintenance mode and runs no groups.
     pub maintenance: bool,
-    /// What it should be able to run and cannot, or is not ready for, in sentences.
+    /// The reasons why the node is not ready for resources that it should be able to run.
     pub not_ready: Vec<String>,
-    /// Groups that run there, and for which no other node is ready.
+    /// The groups on this node for which no other node is ready.
     pub keeps: Vec<String>,
-    /// What is being started there, to prove it.
+    /// The trial group that is being started on the node to test it.
     pub trying: Option<String>,
-    /// What it has said of its components is of the present target.
+    /// Whether the node's latest component report refers to the rollout's target baseline.
     pub says: bool,
-    /// What failed there since its turn began to be proven, in sentences.
+    /// Descriptions of the failures on the node since its soak stage began.
     pub failed: Vec<String>,
 }
 
 /// The next action of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing: the node whose turn it is has work to do, and says itself at what it is.
+    /// No action: the current node is working and reports its own progress.
     Works,
-    /// Nothing, until something changes; why, in a sentence.
+    /// No action until the state changes, for the given reason.
     Wait(String),
-    /// It is this node's turn.
+    /// Begin this node's turn.
     Begin(NodeId),
-    /// This node has proven itself.
+    /// This node has passed the soak stage.
     Proven(NodeId),
-    /// This node has not.
+    /// This node has failed the soak stage.
     Failed(NodeId, RolloutFailure),
-    /// Every node has it.
+    /// All nodes are done.
     Finish,
 }
 
-/// The next action of a rollout, or the reason for waiting.
+/// Returns the next action of a rollout, or the reason for waiting.
 #[must_use]
 pub fn next(rollout: &RolloutRecord, members: &BTreeMap<NodeId, Member>, now: Timestamp) -> Next {
     if let Some(turn) = &rollout.turn {
@@ -64,37 +64,39 @@ pub fn next(rollout: &RolloutRecord, members: &BTreeMap<NodeId, Member>, now: Ti
     }
     match &rollout.state {
         RolloutState::Running => {}
-        RolloutState::Paused { by } => return Next::Wait(format!("it was paused by {by}")),
-        RolloutState::Failed { failure, .. } => return Next::Wait(format!("it stopped: {}", failure.reason)),
+        RolloutState::Paused { by } => return Next::Wait(format!("the rollout was paused by {by}")),
+        RolloutState::Failed { failure, .. } => {
+            return Next::Wait(format!("the rollout has stopped ({})", failure.reason));
+        }
         RolloutState::Aborting { .. } | RolloutState::Aborted { .. } | RolloutState::Finished { .. } => {
-            return Next::Wait("it is over".to_owned());
+            return Next::Wait("the rollout has ended".to_owned());
         }
     }
-    let left = rollout.order.iter().filter(|id| !rollout.done.contains(id));
-    let left: Vec<(NodeId, &Member)> = left.filter_map(|id| Some((*id, members.get(id)?))).collect();
-    let Some((_, member)) = left.first().copied() else { return Next::Finish };
+    let remaining = rollout.order.iter().filter(|id| !rollout.done.contains(id));
+    let remaining: Vec<(NodeId, &Member)> = remaining.filter_map(|id| Some((*id, members.get(id)?))).collect();
+    let Some((_, member)) = remaining.first().copied() else { return Next::Finish };
     if !member.up {
-        return Next::Wait(format!("{} is down, and its turn comes next", member.name));
+        return Next::Wait(format!("{} is next but is down", member.name));
     }
-    // Who runs what nobody else is ready for comes later: somebody may be, by then.
-    let Some((id, member)) = left.iter().copied().find(|(_, it)| it.up && it.keeps.is_empty()) else {
+    // Postpone nodes that own a group for which no other node is ready: another node may become ready meanwhile.
+    let Some((id, member)) = remaining.iter().copied().find(|(_, candidate)| candidate.up && candidate.keeps.is_empty()) else {
         let (group, name) = (member.keeps.first().map_or("", String::as_str), &member.name);
         return Next::Wait(format!(
-            "no other node is ready for group {group}, which {name} has; `steadfast group offline {group}` lets {name} be \
-             taken out of use"
+            "no other node is ready for group {group}, which runs on {name}; run `steadfast group offline {group}` \
+             so that {name} can be taken out of service"
         ));
     };
-    match members.iter().find(|(other, it)| **other != id && is_away(it)) {
-        // Whoever takes no part yet is missed by nobody.
+    match members.iter().find(|(other, other_member)| **other != id && is_away(other_member)) {
+        // A node in maintenance mode runs no groups, so taking it out of service is always safe.
         Some((_, other)) if !member.maintenance => {
-            let why = if other.up { "is drained" } else { "is down" };
-            Next::Wait(format!("{} {why}: {} may not be taken out of use beside it", other.name, member.name))
+            let state = if other.up { "is drained" } else { "is down" };
+            Next::Wait(format!("{} cannot be taken out of service while {} {state}", member.name, other.name))
         }
         _ => Next::Begin(id),
     }
 }
 
-/// Whether it is missed. One that takes no part yet is not.
+/// Returns whether a node is down or drained. Nodes in maintenance mode do not count, because they run no groups.
 fn is_away(member: &Member) -> bool {
     !member.maintenance && (!member.up || member.drained)
 }
@@ -106,11 +108,11 @@ fn of_turn(
     now: Timestamp,
 ) -> Next {
     let Some(member) = members.get(&turn.node) else {
-        return Next::Wait("the node whose turn it was is no member any more".to_owned());
+        return Next::Wait("the node that was being updated is no longer a cluster member".to_owned());
     };
     let name = &member.name;
     if !member.up {
-        return Next::Wait(format!("{name} does not answer; it goes on where it stood when it is back"));
+        return Next::Wait(format!("{name} is not responding; the rollout resumes when the node is back"));
     }
     if turn.stage != RolloutStage::Soaking {
         return Next::Works;
@@ -120,31 +122,32 @@ fn of_turn(
     if let Some(first) = member.failed.first() {
         return fails(first.clone());
     }
-    let watched = now.since(turn.since);
+    let elapsed = now.since(turn.since);
     if !member.says || !member.not_ready.is_empty() {
-        let what = member.not_ready.first().cloned();
-        let what = what.unwrap_or_else(|| "it has not looked at its components again".to_owned());
-        if watched > SAYS_SO {
-            return fails(format!("it is still not ready: {what}"));
+        let reason = member.not_ready.first().cloned();
+        let reason = reason.unwrap_or_else(|| "the node has not rescanned its components".to_owned());
+        if elapsed > SAYS_SO {
+            return fails(format!("the node is still not ready ({reason})"));
         }
-        return Next::Wait(format!("{name} is not ready yet: {what}"));
+        return Next::Wait(format!("{name} is not ready yet ({reason})"));
     }
-    if let Some(what) = &member.trying {
-        if watched > STARTS {
-            return fails(format!("{what} did not start there"));
+    if let Some(group) = &member.trying {
+        if elapsed > STARTS {
+            return fails(format!("group {group} did not start on the node"));
         }
-        return Next::Wait(format!("{what} is started on {name}, to prove it"));
+        return Next::Wait(format!("starting group {group} on {name} to test the node"));
     }
-    match Duration::from_secs(rollout.soak_s).checked_sub(watched) {
+    match Duration::from_secs(rollout.soak_s).checked_sub(elapsed) {
         Some(left) if !left.is_zero() => {
-            Next::Wait(format!("{name} is watched for {} s more", left.as_secs().max(1)))
+            Next::Wait(format!("monitoring {name} for another {} s", left.as_secs().max(1)))
         }
         _ => Next::Proven(turn.node),
     }
 }
 
-/// In which order nodes are taken: first those that take no part yet, then those that own least, so that what moves
-/// moves to nodes that are through with it. The last one is whoever asked for it to be the last: the leader.
+/// Orders the nodes of a rollout. `nodes` maps each node to whether it is in maintenance mode and how many groups it
+/// owns. Nodes in maintenance mode come first, then those with the fewest groups, so that groups move to nodes that
+/// are already done. Among equals, the leader comes last.
 #[must_use]
 pub fn order(nodes: &BTreeMap<NodeId, (bool, usize)>, leader: Option<NodeId>) -> Vec<NodeId> {
     let mut order: Vec<NodeId> = nodes.keys().copied().collect();

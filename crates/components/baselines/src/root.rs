@@ -1,19 +1,19 @@
-//! One hash over components: equal on two nodes where nothing differs.
+//! The root hash of a set of components, which is equal on two nodes whose components are identical.
 //!
-//! A hash over the hashes of the files, in the order of their paths. It is one level deep: whoever wants to know
-//! what differs compares some hundred entries, which are 20 KiB, and needs no tree for it.
+//! The root hash is the hash of the per-file hashes in path order. It has only one level: finding a difference means
+//! comparing a few hundred entries (about 20 KiB), which does not need a Merkle tree.
 
 use crate::inventory::PathContent;
 use model::stored::{Component, Content};
 use model::{AbsolutePath, ContentHash};
 use std::collections::BTreeMap;
 
-/// The root of what a baseline has of these files.
+/// Computes the root hash of baseline components.
 pub fn expected<'a>(components: impl IntoIterator<Item = (&'a AbsolutePath, &'a Component)>) -> ContentHash {
     over(components.into_iter().map(|(path, component)| (path, Some(component))))
 }
 
-/// The root of what a node has.
+/// Computes the root hash of the files found on a node.
 #[must_use]
 pub fn found(files: &BTreeMap<&AbsolutePath, &PathContent>) -> ContentHash {
     over(files.iter().map(|(path, found)| (*path, found.component())))
@@ -27,8 +27,8 @@ fn over<'a>(files: impl Iterator<Item = (&'a AbsolutePath, Option<&'a Component>
     ContentHash(*all.finalize().as_bytes())
 }
 
-/// What counts: where it is, what it holds, who may do what with it. Not what package it is of: that is how one
-/// came to it.
+/// Hashes the path, content, mode and owner of a file. The package is excluded, because it only records how the file
+/// was installed.
 fn leaf(path: &AbsolutePath, component: Option<&Component>) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new();
     let mut field = |bytes: &[u8]| {
@@ -77,8 +77,8 @@ mod tests {
         let there = |byte, mode| {
             PathContent::There(Box::new(Seen { component: component(byte, mode), as_packaged: None }))
         };
-        let one = component(1, 0o644);
-        let wanted = expected([(&a, &one), (&b, &one)]);
+        let file = component(1, 0o644);
+        let wanted = expected([(&a, &file), (&b, &file)]);
         let root =
             |first: &PathContent, second: &PathContent| found(&BTreeMap::from([(&a, first), (&b, second)]));
         assert_eq!(root(&there(1, 0o644), &there(1, 0o644)), wanted);

@@ -17,7 +17,7 @@ pub(crate) fn package(version: &str) -> PackageVersion {
     PackageVersion { name: "helper".to_owned(), version: version.to_owned(), scheme: PackageScheme::Dpkg }
 }
 
-/// A file with that content, of no package.
+/// Returns an unpackaged file whose content hash consists of `byte`.
 pub(crate) fn file(byte: u8) -> Component {
     Component {
         content: Content::Blake3(ContentHash([byte; 32])),
@@ -34,7 +34,7 @@ pub(crate) fn link(target: &str) -> Component {
     Component { content: Content::Link(target.to_owned()), mode: 0, ..file(0) }
 }
 
-/// A file of `helper` in that version.
+/// Returns a file of the package `helper` in the given version.
 pub(crate) fn packaged(byte: u8, version: &str) -> Component {
     Component { package: Some(package(version)), ..file(byte) }
 }
@@ -51,9 +51,9 @@ pub(crate) fn there(component: Component) -> PathContent {
     PathContent::There(Box::new(seen(component)))
 }
 
-/// One with these components, of which the subject `disk` has all.
+/// Returns a baseline with the given components, all of which the subject `disk` depends on.
 pub(crate) fn baseline(components: &[(&str, Component)]) -> Baseline {
-    let components: BTreeMap<_, _> = components.iter().map(|(at, it)| (path(at), it.clone())).collect();
+    let components: BTreeMap<_, _> = components.iter().map(|(at, component)| (path(at), component.clone())).collect();
     let files: BTreeSet<_> = components.keys().cloned().collect();
     Baseline {
         cluster: ClusterId([5; 16]),
@@ -73,17 +73,17 @@ pub(crate) fn baseline(components: &[(&str, Component)]) -> Baseline {
     }
 }
 
-/// What a node has that has all of that.
+/// Returns the inventory of a node that matches `baseline` exactly.
 pub(crate) fn all_of(baseline: &Baseline) -> Inventory {
-    let files = baseline.components.iter().map(|(path, it)| (path.clone(), there(it.clone()))).collect();
+    let files = baseline.components.iter().map(|(path, component)| (path.clone(), there(component.clone()))).collect();
     let resolution = |(name, subject): (&String, &Subject)| {
         (name.clone(), Resolution { files: subject.files.clone(), ..Resolution::default() })
     };
-    let packages = baseline.components.values().filter_map(|it| it.package.clone());
+    let packages = baseline.components.values().filter_map(|component| component.package.clone());
     Inventory {
         files,
         resolutions: baseline.subjects.iter().map(resolution).collect(),
-        packages: packages.map(|it| (it.name.clone(), it)).collect(),
+        packages: packages.map(|package| (package.name.clone(), package)).collect(),
         installed: BTreeMap::new(),
     }
 }

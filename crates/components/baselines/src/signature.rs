@@ -1,7 +1,8 @@
 //! Verifies the signatures of baselines and bundles against the enrolled signers.
 //!
-//! Ed25519 (RFC 8032) over a line that says what is signed and the text, byte for byte: a signature under the one is
-//! none under the other. Whoever may sign is in the cluster database; so what is shown is that the text is the one they saw, not that they are trustworthy.
+//! A signature is Ed25519 (RFC 8032) over a context line followed by the exact bytes of the text, so a baseline
+//! signature is never valid for a bundle, or vice versa. The signers are enrolled in the cluster database. A valid
+//! signature proves that the signer saw this text, not that the signer is trustworthy.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,102 +13,104 @@ use model::stored::{
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Comes before what is signed, so that no signature under anything else can be taken for one under a baseline.
+/// Domain separation prefix, so that a signature over any other data is never valid for a baseline.
 const BASELINE: &[u8] = b"steadfast baseline, version 1\n";
 
-/// The same before the text of a bundle.
+/// Domain separation prefix for bundles.
 const BUNDLE: &[u8] = b"steadfast bundle, version 1\n";
 
-/// The reasons for which a baseline is refused.
+/// The reason why a signed baseline failed verification.
 #[derive(Debug, thiserror::Error)]
 pub enum RefusedBaseline {
-    /// It cannot be read.
+    /// The baseline cannot be parsed.
     #[error(transparent)]
     Unreadable(#[from] UnreadableDocument),
-    /// Nobody who may has signed it.
-    #[error("it carries no good signature of anybody who may sign: {}", refusal_text(.0))]
+    /// No enrolled signer has signed the baseline.
+    #[error("the baseline has no valid signature from an enrolled signer ({})", refusal_text(.0))]
     NotSigned(Vec<(String, &'static str)>),
 }
 
-/// The reasons for which a bundle is refused.
+/// The reason why a signed bundle failed verification.
 #[derive(Debug, thiserror::Error)]
 pub enum RefusedBundle {
-    /// It cannot be read.
-    #[error("what is signed is no bundle: {0}")]
+    /// The bundle cannot be parsed.
+    #[error("the signed text is not a bundle: {0}")]
     Unreadable(#[from] UnreadableDocument),
-    /// Nobody who may has signed it.
-    #[error("it carries no good signature of anybody who may sign: {}", refusal_text(.0))]
+    /// No enrolled signer has signed the bundle.
+    #[error("the bundle has no valid signature from an enrolled signer ({})", refusal_text(.0))]
     NotSigned(Vec<(String, &'static str)>),
 }
 
 fn refusal_text(refused: &[(String, &'static str)]) -> String {
     match refused {
-        [] => "it carries none at all".to_owned(),
-        all => all.iter().map(|(who, why)| format!("`{who}` {why}")).collect::<Vec<_>>().join("; "),
+        [] => "it is unsigned".to_owned(),
+        all => all.iter().map(|(signer, reason)| format!("`{signer}` {reason}")).collect::<Vec<_>>().join("; "),
     }
 }
 
-/// The text is no key.
+/// The text is not a valid key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not an Ed25519 key: expected 32 bytes in base64")]
 pub struct InvalidKey;
 
-/// The baseline, with those who have signed it and may.
+/// Verifies a signed baseline. Returns the baseline and the enrolled signers whose signatures are valid.
 ///
 /// # Errors
-/// [`RefusedBaseline`]: it is not to be used.
+/// Fails if the baseline cannot be parsed or has no valid signature. It must then not be used.
 pub fn verify(
     signed: &SignedBaseline,
     signers: &BTreeMap<String, SignerRecord>,
 ) -> Result<(Baseline, BTreeSet<String>), RefusedBaseline> {
     let baseline = signed.baseline()?;
-    let (mut good, mut refused) = (BTreeSet::new(), Vec::new());
-    for one in &signed.signatures {
-        match is_good(BASELINE, one, &signed.text, signers.get(&one.signer), baseline.made) {
+    let (mut valid, mut refused) = (BTreeSet::new(), Vec::new());
+    for signature in &signed.signatures {
+        match is_good(BASELINE, signature, &signed.text, signers.get(&signature.signer), baseline.made) {
             Ok(()) => {
-                good.insert(one.signer.clone());
+                valid.insert(signature.signer.clone());
             }
-            Err(why) => refused.push((one.signer.chars().take(80).collect(), why)),
+            Err(reason) => refused.push((signature.signer.chars().take(80).collect(), reason)),
         }
     }
-    if good.is_empty() { Err(RefusedBaseline::NotSigned(refused)) } else { Ok((baseline, good)) }
+    if valid.is_empty() { Err(RefusedBaseline::NotSigned(refused)) } else { Ok((baseline, valid)) }
 }
 
-/// Signatures that are no good, and why, of whoever is not left out: somebody who sends one means it.
+/// Describes each invalid signature, except those of the signer `except`. A submitted signature is meant to count, so
+/// an invalid one should be reported instead of ignored.
 #[must_use]
-pub fn refused(signed: &SignedBaseline, signers: &BTreeMap<String, SignerRecord>, but: &str) -> Vec<String> {
+pub fn refused(signed: &SignedBaseline, signers: &BTreeMap<String, SignerRecord>, except: &str) -> Vec<String> {
     let Ok(baseline) = signed.baseline() else { return Vec::new() };
-    let others = signed.signatures.iter().filter(|one| one.signer != but);
-    let bad = others.filter_map(|one| {
-        let why = is_good(BASELINE, one, &signed.text, signers.get(&one.signer), baseline.made).err()?;
-        Some(format!("`{}` {why}", one.signer.chars().take(80).collect::<String>()))
+    let others = signed.signatures.iter().filter(|signature| signature.signer != except);
+    let bad = others.filter_map(|signature| {
+        let reason = is_good(BASELINE, signature, &signed.text, signers.get(&signature.signer), baseline.made).err()?;
+        Some(format!("`{}` {reason}", signature.signer.chars().take(80).collect::<String>()))
     });
     bad.collect()
 }
 
-/// The bundle, with those who have signed it and may now. Nothing of its text is read before that is known.
+/// Verifies a signed bundle. Returns the bundle and the enrolled signers whose signatures are valid. The text is
+/// parsed only after a signature has been verified.
 ///
-/// A bundle says itself when it was made, and a key that has expired may be anybody's: so what counts is whether it is
-/// good now.
+/// Key expiry is checked against `now`, not against the bundle's creation time: the bundle states that time itself,
+/// and an expired key may be compromised.
 ///
 /// # Errors
-/// [`RefusedBundle`]: it is not to be used.
+/// Fails if the bundle has no valid signature or cannot be parsed. It must then not be used.
 pub fn verify_bundle(
     signed: &SignedBundle,
     signers: &BTreeMap<String, SignerRecord>,
     now: Timestamp,
 ) -> Result<(Bundle, BTreeSet<String>), RefusedBundle> {
-    let (mut good, mut refused) = (BTreeSet::new(), Vec::new());
-    for one in &signed.signatures {
-        match is_good(BUNDLE, one, &signed.text, signers.get(&one.signer), now) {
-            Ok(()) => drop(good.insert(one.signer.clone())),
-            Err(why) => refused.push((one.signer.chars().take(80).collect(), why)),
+    let (mut valid, mut refused) = (BTreeSet::new(), Vec::new());
+    for signature in &signed.signatures {
+        match is_good(BUNDLE, signature, &signed.text, signers.get(&signature.signer), now) {
+            Ok(()) => drop(valid.insert(signature.signer.clone())),
+            Err(reason) => refused.push((signature.signer.chars().take(80).collect(), reason)),
         }
     }
-    if good.is_empty() {
+    if valid.is_empty() {
         return Err(RefusedBundle::NotSigned(refused));
     }
-    Ok((signed.bundle()?, good))
+    Ok((signed.bundle()?, valid))
 }
 
 fn is_good(
@@ -117,28 +120,28 @@ fn is_good(
     signer: Option<&SignerRecord>,
     made: Timestamp,
 ) -> Result<(), &'static str> {
-    let signer = signer.ok_or("may not sign")?;
+    let signer = signer.ok_or("is not an enrolled signer")?;
     if signer.expires.is_some_and(|expires| made >= expires) {
-        return Err("may not sign any more: the key has expired");
+        return Err("has an expired key");
     }
-    let key = STANDARD.decode(&signer.public_key).map_err(|_| "has a key that is none")?;
-    let bytes = STANDARD.decode(&signature.signature).map_err(|_| "gave no signature but something else")?;
+    let key = STANDARD.decode(&signer.public_key).map_err(|_| "has a malformed public key")?;
+    let bytes = STANDARD.decode(&signature.signature).map_err(|_| "provided a malformed signature")?;
     let verified = UnparsedPublicKey::new(&ED25519, key).verify(&signed_bytes(context, text), &bytes);
-    verified.map_err(|_| "signed something else, or with another key")
+    verified.map_err(|_| "signed different content or used a different key")
 }
 
-/// Signs the text of a baseline with a private key: its seed of 32 bytes, in base64.
+/// Signs the text of a baseline. `seed` is the 32-byte private key in base64.
 ///
 /// # Errors
-/// [`InvalidKey`]: it is no key.
+/// Returns [`InvalidKeyError`] if `seed` is not a valid key.
 pub fn sign(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKey> {
     signature(BASELINE, signer, seed, text)
 }
 
-/// The same under the text of a bundle.
+/// Signs the text of a bundle. `seed` is the 32-byte private key in base64.
 ///
 /// # Errors
-/// [`InvalidKey`]: it is no key.
+/// Returns [`InvalidKeyError`] if `seed` is not a valid key.
 pub fn sign_bundle(signer: &str, seed: &str, text: &str) -> Result<BaselineSignature, InvalidKey> {
     signature(BUNDLE, signer, seed, text)
 }
@@ -149,18 +152,18 @@ fn signature(context: &[u8], signer: &str, seed: &str, text: &str) -> Result<Bas
     Ok(BaselineSignature { signer: signer.to_owned(), signature })
 }
 
-/// The public key of a seed, in base64.
+/// Derives the public key from a seed, in base64.
 ///
 /// # Errors
-/// [`InvalidKey`]: it is no key.
+/// Returns [`InvalidKeyError`] if `seed` is not a valid key.
 pub fn public_key(seed: &str) -> Result<String, InvalidKey> {
     Ok(STANDARD.encode(pair(seed)?.public_key().as_ref()))
 }
 
-/// Whether a text is a public key.
+/// Checks that `text` has the format of a public key.
 ///
 /// # Errors
-/// [`InvalidKey`]: it is none.
+/// Returns [`InvalidKeyError`] unless `text` is 32 bytes in base64.
 pub fn check_public_key(text: &str) -> Result<(), InvalidKey> {
     let bytes = STANDARD.decode(text).map_err(|_| InvalidKey)?;
     if bytes.len() == 32 { Ok(()) } else { Err(InvalidKey) }

@@ -1,8 +1,7 @@
-//! Sets of symbols: what a library defines, small enough to keep for every library of a baseline.
+//! Symbol sets: the symbols that a library defines, compact enough to store for every library in a baseline.
 //!
-//! Each symbol is kept as four bytes of its BLAKE3. Two that share them by chance (one in 4,000 million) could at
-//! worst make a library that lacks one look like one that does not; what is loaded is checked by full names
-//! besides.
+//! Each symbol is stored as the first four bytes of its BLAKE3 hash. A collision (one in 2^32 per pair) can at worst
+//! hide a missing symbol. Dependency resolution additionally checks loaded libraries by full symbol name.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,29 +9,29 @@ use model::stored::SymbolSet;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-/// A library that defines more than these is not compared by its symbols: no C library has as many.
+/// A library with more symbols than this is not compared by its symbols. No C library has that many.
 pub const SYMBOLS_MAX: usize = 20_000;
 
-/// The set of these symbols, each with its version where it has one; nothing, where there are none or too many.
+/// Builds a symbol set from names that include their version, if any. Returns `None` for no symbols or too many.
 pub fn set<'a>(symbols: impl IntoIterator<Item = &'a str>) -> Option<SymbolSet> {
-    let mut numbers = BTreeSet::new();
+    let mut hashes = BTreeSet::new();
     for symbol in symbols {
         let hash = blake3::hash(symbol.as_bytes());
         let [a, b, c, d, ..] = *hash.as_bytes();
-        numbers.insert(u32::from_le_bytes([a, b, c, d]));
-        if numbers.len() > SYMBOLS_MAX {
+        hashes.insert(u32::from_le_bytes([a, b, c, d]));
+        if hashes.len() > SYMBOLS_MAX {
             return None;
         }
     }
-    if numbers.is_empty() {
+    if hashes.is_empty() {
         return None;
     }
-    let bytes: Vec<u8> = numbers.into_iter().flat_map(u32::to_le_bytes).collect();
+    let bytes: Vec<u8> = hashes.into_iter().flat_map(u32::to_le_bytes).collect();
     Some(SymbolSet(STANDARD.encode(bytes)))
 }
 
-/// The versions and symbols that a library defines; nothing of what is none. A program defines some too, which say
-/// nothing of its version: nobody builds against it.
+/// Returns the symbol versions and symbols that a library defines. Returns none for an executable: nothing links
+/// against it, so its symbols do not indicate its version.
 #[must_use]
 pub fn defined_symbols(image: &elf::Image) -> (Vec<String>, Option<SymbolSet>) {
     if image.soname.is_none() && image.interpreter.is_some() {
@@ -42,12 +41,12 @@ pub fn defined_symbols(image: &elf::Image) -> (Vec<String>, Option<SymbolSet>) {
     (image.versions().to_vec(), set(symbols.iter().map(String::as_str)))
 }
 
-/// Which of two libraries defines more: less, if the first lacks what the second defines and has nothing besides.
-/// Nothing, where each has what the other lacks, or a set cannot be read.
+/// Orders two symbol sets by inclusion: `Less` if `left` is a strict subset of `right`. Returns `None` if neither
+/// contains the other, or if a set cannot be decoded.
 #[must_use]
-pub fn order(one: &SymbolSet, other: &SymbolSet) -> Option<Ordering> {
-    let (one, other) = (numbers(one)?, numbers(other)?);
-    match (one.is_subset(&other), other.is_subset(&one)) {
+pub fn order(left: &SymbolSet, right: &SymbolSet) -> Option<Ordering> {
+    let (left, right) = (numbers(left)?, numbers(right)?);
+    match (left.is_subset(&right), right.is_subset(&left)) {
         (true, true) => Some(Ordering::Equal),
         (true, false) => Some(Ordering::Less),
         (false, true) => Some(Ordering::Greater),

@@ -1,16 +1,16 @@
-//! Which of two versions is the older one, by the rules of whoever made them.
+//! Orders versions by the rules of their scheme.
 //!
-//! There is no order of versions as such: `1.0~rc1` is before `1.0` for dpkg and rpm and no version at all for
-//! others, `1.10` is after `1.9` and `1.010` is the same as `1.10` for some. So a version has a [`Scheme`], and
-//! two are compared only within one. What cannot be compared is *foreign*; nothing ever counts as newer
-//! because somebody failed to understand it.
+//! There is no universal version order. `1.0~rc1` precedes `1.0` for dpkg and rpm but is invalid in other schemes,
+//! `1.10` follows `1.9`, and some schemes treat `1.010` as equal to `1.10`. Every version therefore has a [`Scheme`],
+//! and only versions of the same scheme are compared. A version that cannot be compared is *foreign*; it never counts
+//! as newer.
 //!
-//! | Scheme | Where it comes from | Its rules |
+//! | Scheme | Source | Rules |
 //! |---|---|---|
-//! | [`Scheme::Dpkg`] | the database of dpkg | Debian Policy 5.6.12, deb-version(7) |
-//! | [`Scheme::Rpm`] | the database of rpm | rpm-version(7) |
-//! | [`Scheme::Semver`] | who says so in a bundle | Semantic Versioning 2.0.0, section 11 |
-//! | [`Scheme::Symbols`] | a library that belongs to no package | the versions that it defines (`.gnu.version_d`) |
+//! | [`Scheme::Dpkg`] | the dpkg database | Debian Policy 5.6.12, deb-version(7) |
+//! | [`Scheme::Rpm`] | the rpm database | rpm-version(7) |
+//! | [`Scheme::Semver`] | a bundle's version | Semantic Versioning 2.0.0, section 11 |
+//! | [`Scheme::Symbols`] | an unpackaged library | the symbol versions that it defines (`.gnu.version_d`) |
 
 mod dpkg;
 mod rpm;
@@ -28,20 +28,20 @@ pub enum Scheme {
     Rpm,
     /// `major.minor.patch[-pre][+build]`
     Semver,
-    /// The names of the symbol versions that a library defines, with spaces between them. A library that
-    /// defines more than another is newer; two that each define what the other has not are not ordered.
+    /// The space-separated names of the symbol versions that a library defines. A strict superset is newer; two sets
+    /// of which neither contains the other are unordered.
     Symbols,
 }
 
-/// The text is no version of that scheme.
+/// The text is not a valid version in the given scheme.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("\"{text}\" is no version of {scheme}: {why}")]
+#[error("\"{text}\" is not a valid {scheme} version: {why}")]
 pub struct NoVersion {
-    /// What was read.
+    /// The rejected text.
     pub text: String,
-    /// By whose rules.
+    /// The scheme that was applied.
     pub scheme: Scheme,
-    /// What is wrong with it.
+    /// The rule that the text violates.
     pub why: &'static str,
 }
 
@@ -53,10 +53,10 @@ pub struct Version {
 }
 
 impl Version {
-    /// Reads a version.
+    /// Parses a version.
     ///
     /// # Errors
-    /// If it is none by the rules of that scheme.
+    /// Fails if `text` is not valid in `scheme`.
     pub fn parse(scheme: Scheme, text: &str) -> Result<Self, NoVersion> {
         let text = text.trim_matches([' ', '\t', '\n']);
         let checked = match scheme {
@@ -64,7 +64,7 @@ impl Version {
             Scheme::Rpm => rpm::check(text),
             Scheme::Semver => match semver::Version::parse(text) {
                 Ok(_) => Ok(()),
-                Err(_) => Err("it is not major.minor.patch, with [-pre][+build]"),
+                Err(_) => Err("expected major.minor.patch[-pre][+build]"),
             },
             Scheme::Symbols => symbols::check(text),
         };
@@ -74,21 +74,20 @@ impl Version {
         }
     }
 
-    /// The rules by which it is ordered.
+    /// Returns the scheme of the version.
     #[must_use]
     pub fn scheme(&self) -> Scheme {
         self.scheme
     }
 
-    /// As its maker wrote it.
+    /// Returns the version as it was written.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Whether this one is older than the other, or newer. Nothing, where they are not ordered: they have other
-    /// schemes, or their scheme does not say. Two that are `Equal` may be written differently, and be
-    /// different builds.
+    /// Compares this version with `other`. Returns `None` if the schemes differ or the scheme defines no order for
+    /// the two. `Equal` versions can still be written differently and be different builds.
     #[must_use]
     pub fn order(&self, other: &Self) -> Option<Ordering> {
         if self.scheme != other.scheme {

@@ -1,4 +1,4 @@
-//! Tests of bundles over a baseline: the next baseline, and every reason for a refusal.
+//! Tests of applying a bundle to a baseline: the resulting baseline and every reason for refusal.
 
 use super::*;
 use crate::samples::{at, baseline, file, library, link, package, packaged, path};
@@ -35,7 +35,7 @@ fn bundle(name: &str, version: &str) -> Bundle {
     }
 }
 
-/// One that brings a package, beside what is in it.
+/// Returns a bundle with one package, and its contents.
 fn with_package(version: &str, files: &[(&str, Component)]) -> (Bundle, Contents) {
     let mut bundle = bundle("service-pack", "5.0");
     let PackageVersion { name, version, scheme } = package(version);
@@ -47,8 +47,8 @@ fn with_package(version: &str, files: &[(&str, Component)]) -> (Bundle, Contents
 }
 
 fn brought(files: &[(&str, Component)]) -> BTreeMap<AbsolutePath, Brought> {
-    let of = |(at, it): &(&str, Component)| {
-        let component = Component { package: None, ..it.clone() };
+    let of = |(at, original): &(&str, Component)| {
+        let component = Component { package: None, ..original.clone() };
         (path(at), Brought { component, needs: BTreeSet::new() })
     };
     files.iter().map(of).collect()
@@ -68,7 +68,7 @@ fn present() -> Baseline {
 }
 
 fn refusal(present: &Baseline, bundle: &Bundle, contents: &Contents) -> String {
-    target(present, bundle, contents, maker()).expect_err("it is refused").to_string()
+    target(present, bundle, contents, maker()).expect_err("the bundle must be refused").to_string()
 }
 
 #[test]
@@ -104,25 +104,25 @@ fn a_file_of_its_own_belongs_to_whom_it_belonged() {
     );
     let next = next.unwrap();
     assert_eq!(next.components[&path(LIBRARY)], Component { package: Some(package("4.0-1")), ..file(8) });
-    assert_eq!(next.components[&path("/opt/new")], file(9), "what it brings is in the baseline");
-    assert!(!next.subjects["disk"].files.contains(&path("/opt/new")), "nobody stands on it");
+    assert_eq!(next.components[&path("/opt/new")], file(9), "the bundle's files are in the baseline");
+    assert!(!next.subjects["disk"].files.contains(&path("/opt/new")), "no subject depends on the file");
 }
 
 #[test]
 fn what_is_for_another_cluster_or_a_later_baseline_is_refused() {
     let other = Bundle { cluster: Some(ClusterId([6; 16])), ..bundle("fix", "1") };
-    assert!(refusal(&present(), &other, &Contents::default()).contains("made for cluster"));
+    assert!(refusal(&present(), &other, &Contents::default()).contains("built for cluster"));
     let later = Bundle { requires: BaselineGeneration(4), ..bundle("fix", "1") };
-    assert!(refusal(&present(), &later, &Contents::default()).contains("the present one is 3"));
+    assert!(refusal(&present(), &later, &Contents::default()).contains("the current baseline is 3"));
 }
 
 #[test]
 fn a_bundle_that_was_installed_or_is_older_is_refused() {
     let mut present = present();
     present.bundles.insert("service-pack".to_owned(), "4.1".to_owned());
-    for (version, said) in [("4.1", "no later one"), ("4.0", "older"), ("4.1~rc1", "older")] {
+    for (version, expected) in [("4.1", "not newer"), ("4.0", "older"), ("4.1~rc1", "older")] {
         let text = refusal(&present, &bundle("service-pack", version), &Contents::default());
-        assert!(text.contains("service-pack 4.1 is installed already") && text.contains(said), "{text}");
+        assert!(text.contains("service-pack 4.1 is already installed") && text.contains(expected), "{text}");
     }
     for version in ["4.2", "4.10"] {
         target(&present, &bundle("service-pack", version), &Contents::default(), maker()).unwrap();
@@ -138,16 +138,16 @@ fn an_option_pack_after_the_service_pack_is_refused_and_both_are_named() {
     let rule = OrderRule { first: "option-pack".to_owned(), then: "service-pack".to_owned() };
     let option_pack = Bundle { order: vec![rule.clone()], ..bundle("option-pack", "1.0") };
     let text = refusal(&present, &option_pack, &Contents::default());
-    assert!(text.contains("option-pack is to be installed before service-pack"), "{text}");
+    assert!(text.contains("option-pack must be installed before service-pack"), "{text}");
     present.order.push(rule.clone());
     assert_eq!(
         refusal(&present, &bundle("option-pack", "1.0"), &Contents::default()),
         text,
-        "also by its own rule"
+        "the baseline's own rule has the same effect"
     );
     let contrary = OrderRule { first: rule.then, then: rule.first };
     let text = refusal(&present, &Bundle { order: vec![contrary], ..bundle("x", "1") }, &Contents::default());
-    assert!(text.contains("to the contrary"), "{text}");
+    assert!(text.contains("conflicts with another order rule"), "{text}");
 }
 
 #[test]
@@ -164,14 +164,14 @@ fn what_is_below_its_floor_is_refused() {
     let lower =
         Bundle { floors: BTreeMap::from([("helper".to_owned(), lower)]), ..super::tests::bundle("x", "1") };
     let next = target(&by_cluster, &lower, &Contents::default(), maker()).unwrap();
-    assert_eq!(next.floors["helper"], floor, "no bundle lowers one");
+    assert_eq!(next.floors["helper"], floor, "a bundle never lowers a floor");
 }
 
 #[test]
 fn something_older_is_refused_unless_whoever_signed_it_says_so() {
     let (mut bundle, contents) = with_package("3.0-1", &[(LIBRARY, file(3))]);
     let text = refusal(&present(), &bundle, &contents);
-    assert!(text.contains("helper 3.0-1 over 4.0-1"), "{text}");
+    assert!(text.contains("helper 3.0-1 would replace 4.0-1"), "{text}");
     bundle.lowers.insert("helper".to_owned());
     target(&present(), &bundle, &contents, maker()).unwrap();
 
@@ -194,14 +194,14 @@ fn what_the_cluster_went_back_from_is_refused_though_it_is_newer() {
     };
     present.known.insert(path(LIBRARY), vec![known]);
     let (bundle, contents) = with_package("5.0-1", &[(LIBRARY, file(5))]);
-    assert!(refusal(&present, &bundle, &contents).contains("went back from"));
+    assert!(refusal(&present, &bundle, &contents).contains("withdrawn by a rollback"));
     let text = refusal(&present, &super::tests::bundle("fix", "1"), &files(&[(LIBRARY, file(5))]));
-    assert!(text.contains("what baseline 2 had"), "{text}");
+    assert!(text.contains("as in baseline 2"), "{text}");
 }
 
 #[test]
 fn links_lead_where_they_say_or_nowhere() {
-    let to = |target: &str| linked(&path("/usr/lib/a"), target).map(|it| it.to_string());
+    let to = |target: &str| linked(&path("/usr/lib/a"), target).map(|resolved| resolved.to_string());
     assert_eq!(to("b.so").as_deref(), Some("/usr/lib/b.so"));
     assert_eq!(to("../bin/./x").as_deref(), Some("/usr/bin/x"));
     assert_eq!(to("/etc/x").as_deref(), Some("/etc/x"));
@@ -219,5 +219,5 @@ fn a_package_on_which_nobody_stands_is_known_by_one_file() {
     let next = target(&baseline(&[(PROGRAM, file(1))]), &bundle, &contents, maker()).unwrap();
     let has: Vec<String> = next.components.keys().map(ToString::to_string).collect();
     assert_eq!(has, [PROGRAM, "/usr/bin/x"]);
-    assert_eq!(crate::judge::loose(&next), [&path("/usr/bin/x")], "a repair puts it back");
+    assert_eq!(crate::judge::loose(&next), [&path("/usr/bin/x")], "a repair restores the file");
 }

@@ -1,4 +1,4 @@
-//! Nodes that agree, nodes that differ, and what is remembered.
+//! Tests of capture and rollback: matching nodes, differing nodes, and the history of file contents.
 
 use super::*;
 use crate::samples::{at, baseline, file, packaged, path};
@@ -8,10 +8,10 @@ fn maker() -> Maker {
     Maker { cluster: ClusterId([5; 16]), made: at(9_000), by: "root".to_owned(), reason: None, expires: None }
 }
 
-/// Nodes with these files, on all of which `disk` stands.
+/// Returns inventories with the given files, all of which the subject `disk` depends on.
 fn nodes(all: &[(&str, &[(&str, Component)])]) -> BTreeMap<NodeName, NodeInventory> {
     let node = |files: &[(&str, Component)]| {
-        let components: BTreeMap<_, _> = files.iter().map(|(at, it)| (path(at), it.clone())).collect();
+        let components: BTreeMap<_, _> = files.iter().map(|(at, component)| (path(at), component.clone())).collect();
         let files = components.keys().map(|path| (path.clone(), "asked about".to_owned())).collect();
         let subjects = BTreeMap::from([("disk".to_owned(), NodeSubject { files, ..NodeSubject::default() })]);
         NodeInventory { components, subjects, ..NodeInventory::default() }
@@ -21,8 +21,8 @@ fn nodes(all: &[(&str, &[(&str, Component)])]) -> BTreeMap<NodeName, NodeInvento
 
 #[test]
 fn what_all_nodes_have_is_the_baseline_and_what_some_have_need_not_be_there() {
-    let (one, more) = (("/a", packaged(1, "4.0")), ("/b", file(2)));
-    let nodes = nodes(&[("n1", &[one.clone(), more.clone()]), ("n2", std::slice::from_ref(&one))]);
+    let (common, extra) = (("/a", packaged(1, "4.0")), ("/b", file(2)));
+    let nodes = nodes(&[("n1", &[common.clone(), extra.clone()]), ("n2", std::slice::from_ref(&common))]);
     let made = capture(None, &nodes, None, maker()).unwrap();
     assert_eq!(made.generation.0, 1);
     assert_eq!(made.components.len(), 2);
@@ -35,14 +35,14 @@ fn nodes_that_differ_are_told_until_somebody_says_who_is_right() {
     let nodes = nodes(&[("n1", &[("/a", packaged(1, "4.0"))]), ("n2", &[("/a", packaged(2, "3.0"))])]);
     let refused = capture(None, &nodes, None, maker()).unwrap_err().to_string();
     assert!(
-        refused.contains("1 files: /a: n1 has helper 4.0") && refused.contains("n2 has helper 3.0"),
+        refused.contains("1 file(s): for /a, n1 has helper 4.0") && refused.contains("n2 has helper 3.0"),
         "{refused}"
     );
     let made = capture(None, &nodes, Some(&"n1".parse().unwrap()), maker()).unwrap();
     assert_eq!(made.components[&path("/a")], packaged(1, "4.0"));
     let modes =
         self::nodes(&[("n1", &[("/a", file(1))]), ("n2", &[("/a", Component { mode: 0o4755, ..file(1) })])]);
-    assert!(capture(None, &modes, None, maker()).is_err(), "permissions too");
+    assert!(capture(None, &modes, None, maker()).is_err(), "permissions must match too");
 }
 
 #[test]
@@ -55,14 +55,14 @@ fn what_files_held_before_is_remembered_also_over_a_way_back() {
     let second = of(2, "5.0", Some(&first));
     let third = of(3, "6.0", Some(&second));
     let known = |baseline: &Baseline| -> Vec<u64> {
-        baseline.known.get(&path("/a")).into_iter().flatten().map(|it| it.generation.0).collect()
+        baseline.known.get(&path("/a")).into_iter().flatten().map(|entry| entry.generation.0).collect()
     };
     assert_eq!(known(&third), [2, 1]);
     let back = rollback(&third, &second, maker());
     assert_eq!((back.generation.0, known(&back)), (4, vec![3, 1]));
     assert_eq!(back.components, second.components);
     let same = of(2, "5.0", Some(&back));
-    assert_eq!(known(&same), [3, 1], "what is the same again is not remembered as something else");
+    assert_eq!(known(&same), [3, 1], "unchanged content is not added to the history");
 }
 
 #[test]
@@ -95,13 +95,13 @@ fn going_back_skips_what_changed_no_file_and_what_the_cluster_went_back_from() {
     kept.push(rules(&kept[1], maker()));
     kept.push(of(3, "6.0", kept.last()));
     let present = |kept: &[Baseline]| kept.last().cloned().unwrap();
-    let back = |kept: &[Baseline]| former(kept, &present(kept)).map(|it| it.generation.0);
+    let back = |kept: &[Baseline]| former(kept, &present(kept)).map(|target| target.generation.0);
     assert_eq!(back(&kept), Some(3));
     kept.push(rollback(&present(&kept), &kept[2], maker()));
-    assert_eq!(back(&kept), Some(1), "neither 6.0 again, nor 5.0, which is there");
+    assert_eq!(back(&kept), Some(1), "6.0 is withdrawn and 5.0 is current");
     kept.push(rollback(&present(&kept), &kept[0], maker()));
     assert_eq!(back(&kept), None);
-    assert_eq!(former(&kept[5..], &kept[5]), None, "the one that it came from is not kept any more");
+    assert_eq!(former(&kept[5..], &kept[5]), None, "the earlier baseline is no longer stored");
 }
 
 #[test]
@@ -110,9 +110,9 @@ fn going_back_is_about_files_that_were_there() {
     let mut second = baseline(&[("/a", file(1)), ("/b", file(2))]);
     second.generation = first.generation.next();
     let kept = [first.clone()];
-    assert_eq!(former(&kept, &second), None, "only more of them are looked after");
+    assert_eq!(former(&kept, &second), None, "files were only added");
     second.bundles.insert("pack".to_owned(), "1.0".to_owned());
-    assert_eq!(former(&kept, &second), Some(&first), "a bundle that brought something new");
+    assert_eq!(former(&kept, &second), Some(&first), "a bundle added the files");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn the_same_again_is_needless_unless_something_was_lowered_for_a_while() {
     let again = rules(&present, maker());
     assert!(is_needless(&present, &again));
     present.expires = Some(at(20_000));
-    assert!(!is_needless(&present, &again), "to capture it again is how it becomes permanent");
+    assert!(!is_needless(&present, &again), "capturing again makes the downgrade permanent");
     present.expires = None;
     present.bundles.insert("pack".to_owned(), "1.0".to_owned());
     assert!(!is_needless(&present, &again));

@@ -1,4 +1,4 @@
-//! Each way that a baseline can go, and who has to sign it.
+//! Tests of change directions and of the signatures that each change requires.
 
 use super::*;
 use crate::samples::{at, baseline, file, library, link, packaged, path};
@@ -30,10 +30,10 @@ fn each_way_that_something_can_go_has_its_word() {
         ("/f", file(1)),
         ("/same", file(1)),
     ]);
-    let said: Vec<String> =
-        between(&from, &to).iter().map(|it| format!("{} {}", it.path, it.direction)).collect();
+    let changes: Vec<String> =
+        between(&from, &to).iter().map(|change| format!("{} {}", change.path, change.direction)).collect();
     let expected = ["/a newer", "/b older", "/c replaced", "/d removed", "/e permissions", "/f added"];
-    assert_eq!(said, expected);
+    assert_eq!(changes, expected);
     assert!(between(&from, &from).is_empty());
 }
 
@@ -96,6 +96,6 @@ fn one_step_back_needs_one_while_the_new_one_is_on_trial() {
     let over = before.made.plus(SOAK);
     assert_eq!(needed(Some(&before), &back_to(2), 2, at(NOW)).signers, 1);
     assert!(needed(Some(&before), &back_to(2), 2, at(NOW)).reason);
-    assert_eq!(needed(Some(&before), &back_to(1), 2, at(NOW)).signers, 2, "two steps");
-    assert_eq!(needed(Some(&before), &back_to(2), 2, over).signers, 2, "it is in use since long");
+    assert_eq!(needed(Some(&before), &back_to(1), 2, at(NOW)).signers, 2, "two generations back");
+    assert_eq!(needed(Some(&before), &back_to(2), 2, over).signers, 2, "the soak period has expired");
 }

@@ -1,4 +1,4 @@
-//! What is the same, older, newer, and what nobody knows.
+//! Tests of classifying a file as same, older, newer or foreign.
 
 use super::*;
 use crate::samples::{file, library, link, packaged, seen};
@@ -14,7 +14,7 @@ fn one_package_is_ordered_by_its_versions() {
     let expected = packaged(1, "4.0-1");
     assert_eq!(relation(&expected, &seen(packaged(2, "3.0-1"))), Relation::Older);
     assert_eq!(relation(&expected, &seen(packaged(2, "4.0-1+deb12u1"))), Relation::Newer);
-    // A rebuild of the same version, or a file put over that of the package.
+    // A rebuild of the same version, or a packaged file that was overwritten.
     assert_eq!(relation(&expected, &seen(packaged(2, "4.0-1"))), Relation::Foreign);
 }
 
@@ -35,20 +35,20 @@ fn a_library_that_lacks_symbols_is_older_whoever_brought_it() {
     let mut of_package = library(1, &four);
     of_package.package = packaged(1, "4.0").package;
     let mut by_another = library(2, &three);
-    by_another.package = packaged(1, "9.0").package.map(|mut it| {
-        it.name = "option-pack".to_owned();
-        it
+    by_another.package = packaged(1, "9.0").package.map(|mut package| {
+        package.name = "option-pack".to_owned();
+        package
     });
-    assert_eq!(relation(&of_package, &seen(by_another)), Relation::Older, "as `Replaces:` does");
-    assert_eq!(relation(&of_package, &seen(library(2, &three))), Relation::Older, "as tar does");
+    assert_eq!(relation(&of_package, &seen(by_another)), Relation::Older, "taken over by `Replaces:`");
+    assert_eq!(relation(&of_package, &seen(library(2, &three))), Relation::Older, "overwritten by tar");
     let more = library(2, &["open", "close", "flush", "sync"]);
-    assert_eq!(relation(&of_package, &seen(more)), Relation::Foreign, "nobody vouches for it");
+    assert_eq!(relation(&of_package, &seen(more)), Relation::Foreign, "no package vouches for the file");
 }
 
 #[test]
 fn symbol_versions_speak_where_symbols_do_not() {
     let with = |byte, defines: &[&str]| Component {
-        defines: defines.iter().map(|it| (*it).to_owned()).collect(),
+        defines: defines.iter().map(|name| (*name).to_owned()).collect(),
         ..file(byte)
     };
     assert_eq!(relation(&with(1, &["V3", "V4"]), &seen(with(2, &["V3"]))), Relation::Older);

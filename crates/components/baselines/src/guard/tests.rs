@@ -1,4 +1,4 @@
-//! Every kind of offer, and what becomes of it.
+//! Tests of the guard's decision for each kind of offer.
 
 use super::*;
 use crate::samples::{at, baseline, file, library, package, packaged, path};
@@ -22,7 +22,7 @@ fn offer(version: &str, installed: Option<&str>) -> Offer {
 }
 
 fn why(baseline: &Baseline, offer: &Offer) -> Option<RefusalReason> {
-    refusals(baseline, std::slice::from_ref(offer), &[], at(5_000)).pop().map(|it| it.why)
+    refusals(baseline, std::slice::from_ref(offer), &[], at(5_000)).pop().map(|refusal| refusal.why)
 }
 
 fn older() -> Option<RefusalReason> {
@@ -38,11 +38,11 @@ fn only_what_goes_back_is_refused() {
         ("3.0", None, older()),
         ("4.0~rc1", Some("4.0"), older()),
         ("4.0", Some("4.0"), None),
-        ("4.0", Some("5.0"), None), // back to what was validated
-        ("4.5", Some("5.0"), None), // still later than that
-        ("5.0", Some("4.0"), None), // an update
-        ("3.5", Some("3.0"), None), // nearer than what is there
-        ("3.0", Some("3.0"), None), // changes nothing
+        ("4.0", Some("5.0"), None), // downgrade to the validated version
+        ("4.5", Some("5.0"), None), // still newer than the validated version
+        ("5.0", Some("4.0"), None), // upgrade
+        ("3.5", Some("3.0"), None), // closer to the validated version
+        ("3.0", Some("3.0"), None), // reinstallation
         ("no version!", Some("4.0"), None),
     ] {
         assert_eq!(why(&baseline, &offer(offered, installed)), expected, "{offered} over {installed:?}");
@@ -69,7 +69,7 @@ fn a_floor_holds_also_for_what_gets_newer() {
     let below = Some(RefusalReason::BelowFloor { floor: "4.2".to_owned(), reason: "CVE-1".to_owned() });
     assert_eq!(why(&baseline, &offer("4.1", Some("4.0"))), below);
     assert_eq!(why(&baseline, &offer("4.2", Some("4.0"))), None);
-    // Also of a package that no file is of.
+    // A floor also applies to a package that owns no baseline file.
     baseline.floors.insert("kernel".to_owned(), floor("6.1"));
     let kernel = PackageVersion { name: "kernel".to_owned(), ..package("5.10") };
     assert!(matches!(
@@ -91,26 +91,26 @@ fn what_was_taken_back_is_refused_though_it_is_newer() {
         why(&baseline, &offer("5.0", Some("4.0"))),
         Some(RefusalReason::Withdrawn { validated: "4.0".to_owned() })
     );
-    assert_eq!(why(&baseline, &offer("5.1", Some("4.0"))), None, "its successor may be good");
+    assert_eq!(why(&baseline, &offer("5.1", Some("4.0"))), None, "a later version may contain the fix");
     assert_eq!(withdrawn(&baseline), BTreeMap::from([("helper".to_owned(), vec!["5.0".to_owned()])]));
 }
 
 #[test]
 fn another_package_may_bring_a_file_but_not_an_older_one() {
     let baseline = validated();
-    let brings = |at: &str, component: Component| {
+    let check_file = |at: &str, component: Component| {
         let other = PackageVersion { name: "option-pack".to_owned(), ..package("9.0") };
         let files = BTreeMap::from([(path(at), component)]);
         why(&baseline, &Offer { package: other, files, ..offer("9.0", None) })
     };
     assert!(
-        matches!(brings(TAPE, library(1, &["open"])), Some(RefusalReason::OlderFile { .. })),
-        "it lacks a symbol"
+        matches!(check_file(TAPE, library(1, &["open"])), Some(RefusalReason::OlderFile { .. })),
+        "the library lacks a symbol"
     );
-    assert_eq!(brings(TAPE, library(7, &["open", "close"])), None, "the same");
-    assert_eq!(brings(TAPE, library(1, &["open", "close", "seek"])), None, "newer");
-    assert_eq!(brings(TAPE, file(1)), None, "nobody knows");
-    assert_eq!(brings("/etc/other", file(1)), None);
+    assert_eq!(check_file(TAPE, library(7, &["open", "close"])), None, "identical");
+    assert_eq!(check_file(TAPE, library(1, &["open", "close", "seek"])), None, "newer");
+    assert_eq!(check_file(TAPE, file(1)), None, "cannot be ordered");
+    assert_eq!(check_file("/etc/other", file(1)), None);
     let mut baseline = validated();
     let component = file(3);
     let known =
@@ -120,7 +120,10 @@ fn another_package_may_bring_a_file_but_not_an_older_one() {
     let files = BTreeMap::from([(path(HELPER), component)]);
     let refused = refusals(&baseline, &[Offer { package: other, files, ..offer("9.0", None) }], &[], at(0));
     let sentence = refused[0].sentence(3);
-    assert!(sentence.contains("option-pack 9.0 would put an older /usr/lib/libhelper.so.4"), "{sentence}");
+    assert!(
+        sentence.contains("option-pack 9.0 would replace the validated /usr/lib/libhelper.so.4"),
+        "{sentence}"
+    );
     assert_eq!(refused[0].subjects, ["disk"]);
 }
 

@@ -3,39 +3,39 @@
 use model::stored::ReadinessDegree;
 use std::fmt;
 
-/// The class of a difference. The first are the worst.
+/// The class of a difference, ordered from most to least severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// It is not there.
+    /// The file does not exist.
     Missing,
-    /// It cannot be read.
+    /// The file cannot be read.
     Unreadable,
-    /// It is older than what was validated.
+    /// The file is older than the validated one.
     Older,
-    /// It is older than what is fit for use at all.
+    /// The file's package is older than its floor.
     BelowFloor,
-    /// It is what an earlier baseline had, from which the cluster went back.
+    /// The file is from an earlier baseline that was rolled back.
     Withdrawn,
-    /// Another file takes its place.
+    /// Another file with the same name is found first.
     Shadowed,
-    /// Nobody knows what it is.
+    /// The file differs and cannot be ordered, or is not in the baseline.
     Foreign,
-    /// Files do not fit each other: a library or a symbol is missing.
+    /// Dependency resolution fails: a library or a symbol is missing.
     Broken,
-    /// It lacks a permission that it had.
+    /// The file has lost a permission.
     PermissionLost,
-    /// A package manager is replacing it.
+    /// A package manager is replacing the file.
     Installing,
-    /// A package was installed before another one that has to come first.
+    /// A package was installed before another package that must come first.
     OutOfOrder,
-    /// It has another owner, or a permission that it had not.
+    /// The file has a different owner or an additional permission.
     PermissionChanged,
-    /// It is newer than what was validated.
+    /// The file is newer than the validated one.
     Newer,
 }
 
 impl Class {
-    /// The readiness of a node with such a difference.
+    /// Returns the readiness of a node that has a difference of this class.
     #[must_use]
     pub fn degree(self) -> Option<ReadinessDegree> {
         match self {
@@ -54,7 +54,7 @@ impl Class {
         }
     }
 
-    /// Whether it keeps a resource from a node.
+    /// Returns whether a difference of this class excludes the affected resources from the node.
     #[must_use]
     pub fn excludes(self) -> bool {
         self.degree() >= Some(ReadinessDegree::NotReady)

@@ -1,7 +1,7 @@
-//! Repairs: the changes to files that bring a node back to the validated baseline.
+//! Plans repairs: the file changes that restore a node to the validated baseline.
 //!
-//! What is merely newer stays, or a repair would take back a night of security updates. Only a node that takes no part
-//! yet is made the same in everything, since that is what it waits for.
+//! Newer files are kept, because otherwise a repair would undo security updates. Only a newly joined node in
+//! maintenance mode is made to match exactly, because it cannot run groups until it does.
 
 use super::{Question, files, standing_on};
 use crate::inventory::PathContent;
@@ -9,50 +9,51 @@ use model::AbsolutePath;
 use model::stored::{Baseline, Component};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A change to a file that repairs it.
+/// The change that repairs one file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mend {
-    /// What belongs there; nothing: the file has to go, because it takes another one's place, or is nobody's.
+    /// The component to install. `None` means remove the file, because it shadows a validated file or is foreign.
     pub put: Option<Component>,
-    /// Who stands on it, as `GROUP/RESOURCE`.
+    /// The resources that depend on the file, as `GROUP/RESOURCE`.
     pub resources: BTreeSet<String>,
 }
 
-/// What has to be done, by path. `everything`: also what is newer, or differs in owner and permissions alone.
+/// Returns the required repairs, by path. With `exact_match`, also repairs files that are newer or that differ only
+/// in owner or permissions.
 #[must_use]
-pub fn mends(question: &Question<'_>, everything: bool) -> BTreeMap<AbsolutePath, Mend> {
-    let stands = standing_on(question);
-    let mut mends = BTreeMap::new();
-    for (path, resources) in stands.files() {
-        let differs = files::of_file(question, path).is_some_and(|it| everything || it.excludes());
-        let wanted = question.baseline.components.get(path).filter(|_| differs);
+pub fn mends(input: &Question<'_>, exact_match: bool) -> BTreeMap<AbsolutePath, Mend> {
+    let dependents = standing_on(input);
+    let mut repairs = BTreeMap::new();
+    for (path, resources) in dependents.files() {
+        let differs = files::of_file(input, path).is_some_and(|difference| exact_match || difference.excludes());
+        let wanted = input.baseline.components.get(path).filter(|_| differs);
         if let Some(component) = wanted {
-            mends.insert(path.clone(), Mend { put: Some(component.clone()), resources });
+            repairs.insert(path.clone(), Mend { put: Some(component.clone()), resources });
         }
     }
-    for path in loose(question.baseline) {
-        let (Some(component), None) = (question.baseline.components.get(path), mends.get(path)) else {
+    for path in loose(input.baseline) {
+        let (Some(component), None) = (input.baseline.components.get(path), repairs.get(path)) else {
             continue;
         };
         let is_missing =
-            question.inventory.files.get(path).is_none_or(|found| *found == PathContent::Missing);
-        if is_missing || files::of_file(question, path).is_some_and(|it| everything || it.excludes()) {
-            mends.insert(path.clone(), Mend { put: Some(component.clone()), resources: BTreeSet::new() });
+            input.inventory.files.get(path).is_none_or(|found| *found == PathContent::Missing);
+        if is_missing || files::of_file(input, path).is_some_and(|difference| exact_match || difference.excludes()) {
+            repairs.insert(path.clone(), Mend { put: Some(component.clone()), resources: BTreeSet::new() });
         }
     }
-    for (name, (subject, resources)) in &stands.subjects {
-        for path in files::intruders(question, name, subject) {
-            let mend = mends.entry(path).or_insert_with(|| Mend { put: None, resources: BTreeSet::new() });
-            mend.resources.extend(resources.iter().cloned());
+    for (name, (subject, resources)) in &dependents.subjects {
+        for path in files::intruders(input, name, subject) {
+            let repair = repairs.entry(path).or_insert_with(|| Mend { put: None, resources: BTreeSet::new() });
+            repair.resources.extend(resources.iter().cloned());
         }
     }
-    mends
+    repairs
 }
 
-/// The files of a baseline on which nobody stands: what a bundle brought for its own sake.
+/// Returns the baseline files that no subject depends on. Only bundles add such files.
 #[must_use]
 pub fn loose(baseline: &Baseline) -> Vec<&AbsolutePath> {
-    // Nothing else leaves one, and this is asked at every look.
+    // Fast path, because this runs on every scan: without bundles there are no such files.
     if baseline.bundles.is_empty() {
         return Vec::new();
     }

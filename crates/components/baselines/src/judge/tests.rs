@@ -1,4 +1,4 @@
-//! One difference at a time, and then any.
+//! Tests of evaluation and repair planning: one test per kind of difference, and a property test.
 
 use super::*;
 use crate::inventory::{Resolution, Seen};
@@ -10,7 +10,7 @@ const LIB: &str = "/usr/lib/libhelper.so.4.0";
 const LINK: &str = "/usr/lib/libhelper.so.4";
 const TOOL: &str = "/usr/sbin/tool";
 
-/// A packaged library with the link to it, and a program of nobody's.
+/// Returns a baseline with a packaged library, a symlink to it, and an unpackaged program.
 fn validated() -> Baseline {
     let link = Component { package: Some(package("4.0-1")), ..link("libhelper.so.4.0") };
     baseline(&[(LIB, packaged(4, "4.0-1")), (LINK, link), (TOOL, file(1))])
@@ -30,15 +30,15 @@ fn judged_at(baseline: &Baseline, inventory: &Inventory, now: u64) -> Judgement 
     })
 }
 
-/// What is found, as `class path`, and whether `a/disk` is kept from the node.
+/// Returns the findings as `class path`, and the node's readiness for `a/disk`.
 fn findings_and_degree(baseline: &Baseline, inventory: &Inventory) -> (Vec<String>, Option<ReadinessDegree>) {
-    let judgement = judged_at(baseline, inventory, 2_000);
-    let said = judgement.findings.iter().map(|it| format!("{} {}", it.class, it.what)).collect();
-    assert!(!judgement.resources.contains_key("a/ip"), "who does not stand on it is not concerned");
-    (said, judgement.resources.get("a/disk").map(|verdict| verdict.degree))
+    let evaluation = judged_at(baseline, inventory, 2_000);
+    let findings = evaluation.findings.iter().map(|finding| format!("{} {}", finding.class, finding.what)).collect();
+    assert!(!evaluation.resources.contains_key("a/ip"), "an independent resource is not affected");
+    (findings, evaluation.resources.get("a/disk").map(|verdict| verdict.degree))
 }
 
-/// The same of a node that has all but this.
+/// Like [`findings_and_degree`], for a node that matches the baseline except at one path.
 fn with(path_of: &str, found: PathContent) -> (Vec<String>, Option<ReadinessDegree>) {
     let baseline = validated();
     let mut inventory = all_of(&baseline);
@@ -57,9 +57,9 @@ fn lowered(class: &str, what: &str) -> (Vec<String>, Option<ReadinessDegree>) {
 #[test]
 fn a_node_that_has_what_was_validated_is_ready_and_its_root_is_the_baselines() {
     let baseline = validated();
-    let judgement = judged_at(&baseline, &all_of(&baseline), 2_000);
-    assert_eq!((judgement.findings.len(), judgement.resources.len()), (0, 0));
-    assert_eq!(judgement.root, judgement.expected);
+    let evaluation = judged_at(&baseline, &all_of(&baseline), 2_000);
+    assert_eq!((evaluation.findings.len(), evaluation.resources.len()), (0, 0));
+    assert_eq!(evaluation.root, evaluation.expected);
 }
 
 #[test]
@@ -86,15 +86,15 @@ fn a_verdict_names_the_file_both_versions_and_the_baseline_for_exactly_those_who
     let baseline = validated();
     let mut inventory = all_of(&baseline);
     inventory.files.insert(path(LIB), there(packaged(3, "3.0-1")));
-    let judgement = judged_at(&baseline, &inventory, 2_000);
-    let concerned: Vec<&String> = judgement.resources.keys().collect();
+    let evaluation = judged_at(&baseline, &inventory, 2_000);
+    let concerned: Vec<&String> = evaluation.resources.keys().collect();
     assert_eq!(concerned, ["a/disk", "b/disk"]);
     let expected = format!(
-        "{LIB} is older: baseline 3 has helper 4.0-1 (content 040404040404); found is helper 3.0-1 (content \
+        "{LIB} is older: baseline 3 expects helper 4.0-1 (content 040404040404); found helper 3.0-1 (content \
          030303030303)"
     );
-    assert_eq!(judgement.resources["a/disk"].reason, expected);
-    assert_ne!(judgement.root, judgement.expected);
+    assert_eq!(evaluation.resources["a/disk"].reason, expected);
+    assert_ne!(evaluation.root, evaluation.expected);
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn an_ordinary_update_that_changes_the_names_of_files_only_lowers() {
     inventory.resolutions.insert("disk".to_owned(), Resolution { files, ..Resolution::default() });
     let expected = vec![format!("newer {LINK}"), format!("newer {LIB}")];
     assert_eq!(findings_and_degree(&baseline, &inventory), (expected, Some(ReadinessDegree::Lowered)));
-    // In the middle of it, when the link still leads to the file that is gone, it could not be started.
+    // During the update, while the symlink still points to the removed file, the resource could not start.
     inventory.resolutions.insert("disk".to_owned(), all_of(&baseline).resolutions["disk"].clone());
     assert_eq!(findings_and_degree(&baseline, &inventory).1, Some(ReadinessDegree::NotReady));
 }
@@ -126,14 +126,14 @@ fn what_an_earlier_baseline_had_is_recognised_and_what_was_taken_back_too() {
     };
     baseline.known.insert(path(LIB), vec![known(1, 2, None)]);
     baseline.known.insert(path(TOOL), vec![known(2, 5, Some(package("5.0-1"))), known(1, 3, None)]);
-    let told_with = |at: &str, component| {
+    let evaluate_with = |at: &str, component| {
         let mut inventory = all_of(&baseline);
         inventory.files.insert(path(at), there(component));
         findings_and_degree(&baseline, &inventory)
     };
-    assert_eq!(told_with(LIB, file(2)), not_ready("older", LIB));
-    assert_eq!(told_with(TOOL, file(3)), not_ready("older", TOOL));
-    assert_eq!(told_with(TOOL, packaged(5, "5.0-1")), not_ready("withdrawn", TOOL));
+    assert_eq!(evaluate_with(LIB, file(2)), not_ready("older", LIB));
+    assert_eq!(evaluate_with(TOOL, file(3)), not_ready("older", TOOL));
+    assert_eq!(evaluate_with(TOOL, packaged(5, "5.0-1")), not_ready("withdrawn", TOOL));
 }
 
 #[test]
@@ -141,18 +141,18 @@ fn below_the_floor_is_not_fit_even_where_it_is_what_was_validated() {
     let mut baseline = validated();
     let floor = Floor { version: "4.0-2".to_owned(), scheme: PackageScheme::Dpkg, reason: String::new() };
     baseline.floors.insert("helper".to_owned(), floor);
-    let (said, degree) = findings_and_degree(&baseline, &all_of(&baseline));
-    assert_eq!(said, [format!("below-floor {LINK}"), format!("below-floor {LIB}")]);
+    let (findings, degree) = findings_and_degree(&baseline, &all_of(&baseline));
+    assert_eq!(findings, [format!("below-floor {LINK}"), format!("below-floor {LIB}")]);
     assert_eq!(degree, Some(ReadinessDegree::NotReady));
-    let judgement = judged_at(&baseline, &all_of(&baseline), 2_000);
-    assert_eq!(judgement.findings[0].expected, "4.0-2 or later");
+    let evaluation = judged_at(&baseline, &all_of(&baseline), 2_000);
+    assert_eq!(evaluation.findings[0].expected, "4.0-2 or later");
 }
 
 #[test]
 fn a_copy_that_is_found_first_shadows_and_a_package_that_brings_more_does_not() {
     let baseline = validated();
     let shadow = "/usr/local/lib/libhelper.so.4";
-    let stands_on = |more: &str, found: PathContent, without: &[&str]| {
+    let depending_on = |more: &str, found: PathContent, without: &[&str]| {
         let mut inventory = all_of(&baseline);
         inventory.files.insert(path(more), found);
         let resolution = inventory.resolutions.get_mut("disk").unwrap();
@@ -163,9 +163,9 @@ fn a_copy_that_is_found_first_shadows_and_a_package_that_brings_more_does_not() 
         findings_and_degree(&baseline, &inventory)
     };
     let copy = || there(library(9, &["x"]));
-    assert_eq!(stands_on(shadow, copy(), &[LINK, LIB]), not_ready("shadowed", LINK));
-    assert_eq!(stands_on("/usr/local/bin/awk", copy(), &[]), not_ready("foreign", "/usr/local/bin/awk"));
-    assert_eq!(stands_on("/usr/bin/awk", there(packaged(9, "1.0")), &[]), (vec![], None));
+    assert_eq!(depending_on(shadow, copy(), &[LINK, LIB]), not_ready("shadowed", LINK));
+    assert_eq!(depending_on("/usr/local/bin/awk", copy(), &[]), not_ready("foreign", "/usr/local/bin/awk"));
+    assert_eq!(depending_on("/usr/bin/awk", there(packaged(9, "1.0")), &[]), (vec![], None));
 }
 
 #[test]
@@ -189,8 +189,8 @@ fn what_not_every_node_had_may_be_missing_and_is_compared_where_it_is() {
     let mut inventory = all_of(&baseline);
     inventory.files.insert(path(TOOL), PathContent::Missing);
     assert_eq!(findings_and_degree(&baseline, &inventory), (vec![], None));
-    let judgement = judged_at(&baseline, &inventory, 2_000);
-    assert_eq!(judgement.root, judgement.expected, "it need not be there");
+    let evaluation = judged_at(&baseline, &inventory, 2_000);
+    assert_eq!(evaluation.root, evaluation.expected, "the file is optional");
     inventory.files.insert(path(TOOL), there(file(9)));
     assert_eq!(findings_and_degree(&baseline, &inventory), not_ready("foreign", TOOL));
 }
@@ -213,9 +213,9 @@ fn a_waiver_holds_for_its_file_its_content_its_node_and_its_time() {
     };
     assert_eq!(found(waiver(None, None), 4_999), 0);
     assert_eq!(found(waiver(Some(3), Some("n2")), 4_999), 0);
-    assert_eq!(found(waiver(None, None), 5_000), 1, "its time is over");
-    assert_eq!(found(waiver(Some(7), None), 4_999), 1, "another content");
-    assert_eq!(found(waiver(None, Some("n1")), 4_999), 1, "another node");
+    assert_eq!(found(waiver(None, None), 5_000), 1, "the waiver has expired");
+    assert_eq!(found(waiver(Some(7), None), 4_999), 1, "different content");
+    assert_eq!(found(waiver(None, Some("n1")), 4_999), 1, "different node");
 }
 
 #[test]
@@ -238,8 +238,8 @@ fn the_worst_finding_speaks_for_a_resource() {
     let mut inventory = all_of(&baseline);
     inventory.files.insert(path(LIB), there(packaged(5, "5.0-1")));
     inventory.files.insert(path(TOOL), PathContent::Missing);
-    let judgement = judged_at(&baseline, &inventory, 2_000);
-    let verdict = &judgement.resources["b/disk"];
+    let evaluation = judged_at(&baseline, &inventory, 2_000);
+    let verdict = &evaluation.resources["b/disk"];
     assert_eq!(verdict.degree, ReadinessDegree::NotReady);
     assert!(
         verdict.reason.starts_with(TOOL) && verdict.reason.ends_with("(and 1 more)"),
@@ -254,9 +254,9 @@ fn a_file_that_its_package_did_not_bring_says_so() {
     let mut inventory = all_of(&baseline);
     let found = Seen { as_packaged: Some(false), ..seen(packaged(9, "5.0-1")) };
     inventory.files.insert(path(LIB), PathContent::There(Box::new(found)));
-    let judgement = judged_at(&baseline, &inventory, 2_000);
-    assert_eq!(judgement.findings[0].class, Class::Foreign);
-    assert!(judgement.findings[0].found.contains("not what that package brought"));
+    let evaluation = judged_at(&baseline, &inventory, 2_000);
+    assert_eq!(evaluation.findings[0].class, Class::Foreign);
+    assert!(evaluation.findings[0].found.contains("does not match the package's checksum"));
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn what_a_package_manager_has_not_finished_lets_others_go_before_and_no_more() {
     inventory.files.insert(path(TOOL), PathContent::Missing);
     let resources = BTreeMap::from([("a/disk".to_owned(), "disk".to_owned())]);
     let node = "n2".parse().unwrap();
-    let question = |installing| Question {
+    let input = |installing| Question {
         baseline: &baseline,
         inventory: &inventory,
         resources: &resources,
@@ -276,30 +276,30 @@ fn what_a_package_manager_has_not_finished_lets_others_go_before_and_no_more() {
         installing,
     };
     let classes = |installing| -> Vec<Class> {
-        judge(&question(installing)).findings.into_iter().map(|finding| finding.class).collect()
+        judge(&input(installing)).findings.into_iter().map(|finding| finding.class).collect()
     };
     assert_eq!(classes(false), [Class::Missing, Class::Foreign]);
     assert_eq!(
         classes(true),
         [Class::Missing, Class::Installing],
-        "what is of no package is nobody's to finish"
+        "a package manager does not affect unpackaged files"
     );
 }
 
-fn mends_of(baseline: &Baseline, inventory: &Inventory, everything: bool) -> BTreeMap<AbsolutePath, Mend> {
+fn mends_of(baseline: &Baseline, inventory: &Inventory, exact_match: bool) -> BTreeMap<AbsolutePath, Mend> {
     let resources = BTreeMap::from([("a/disk".to_owned(), "disk".to_owned())]);
     let node = "n2".parse().unwrap();
     let (resources, node) = (&resources, &node);
-    mends(&Question { baseline, inventory, resources, node, now: at(2_000), installing: false }, everything)
+    mends(&Question { baseline, inventory, resources, node, now: at(2_000), installing: false }, exact_match)
 }
 
 #[test]
 fn what_is_wrong_is_put_right_and_what_is_newer_stays_unless_everything_is_to_be_the_same() {
     let baseline = validated();
-    let with = |component: Component, everything| {
+    let with = |component: Component, exact_match| {
         let mut inventory = all_of(&baseline);
         inventory.files.insert(path(LIB), there(component));
-        mends_of(&baseline, &inventory, everything)
+        mends_of(&baseline, &inventory, exact_match)
     };
     let older = with(packaged(3, "3.0-1"), false);
     assert_eq!(older.keys().collect::<Vec<_>>(), [&path(LIB)]);
@@ -324,7 +324,7 @@ fn what_takes_the_place_of_a_validated_file_has_to_go() {
 }
 
 mod any {
-    //! Whatever is found, a node is ready for a resource exactly if nothing of it is wrong.
+    //! Property test: a node is ready for a resource if and only if none of the resource's files is faulty.
 
     use super::*;
     use proptest::prelude::*;
@@ -346,7 +346,7 @@ mod any {
         #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
         #[test]
-        fn only_the_same_or_a_newer_version_of_the_same_package_is_let_through(
+        fn only_same_content_or_newer_version_of_same_package_is_ready(
             expected in component(), found in found()
         ) {
             let baseline = baseline(&[(LIB, expected.clone())]);
@@ -355,8 +355,8 @@ mod any {
             let judgement = judged_at(&baseline, &inventory, 2_000);
             let is_excluded = judgement.resources.get("a/disk")
                 .is_some_and(|verdict| verdict.degree >= ReadinessDegree::NotReady);
-            // Said again in other words, and by hand for these few versions.
-            let rank = |it: &Component| match it.package.as_ref().map(|it| it.version.as_str()) {
+            // An independent implementation of the rule, with a hard-coded order for these versions.
+            let rank = |file: &Component| match file.package.as_ref().map(|package| package.version.as_str()) {
                 Some("3.0") => Some(1), Some("4.0") => Some(2), Some("5.0~x") => Some(3), _ => None,
             };
             let is_good = match &found {

@@ -1,4 +1,4 @@
-//! Good signatures, and all others by name.
+//! Tests that valid signatures are accepted and that each invalid signature is reported with its signer.
 
 use super::*;
 use crate::samples::{at, baseline, file};
@@ -47,7 +47,7 @@ fn a_good_signature_of_one_who_may_is_enough_and_others_do_not_count() {
     assert_eq!((read.generation.0, good.into_iter().collect::<Vec<_>>()), (3, vec!["alice".to_owned()]));
     let mallory = sign("mallory", &seed(2), &text()).unwrap();
     let (_, good) = verify(&signed(vec![mallory, alice.clone(), alice]), &signers).unwrap();
-    assert_eq!(good.len(), 1, "nobody counts twice");
+    assert_eq!(good.len(), 1, "a signer counts only once");
 }
 
 #[test]
@@ -55,13 +55,13 @@ fn every_other_signature_is_refused_by_name() {
     let expired = signer(1, Some(at(1_000)));
     let signers = BTreeMap::from([("alice".to_owned(), signer(1, None)), ("bob".to_owned(), expired)]);
     let good = sign("alice", &seed(1), &text()).unwrap();
-    let refused = |one: BaselineSignature| verify(&signed(vec![one]), &signers).unwrap_err().to_string();
-    assert!(refused(sign("mallory", &seed(1), &text()).unwrap()).contains("`mallory` may not sign"));
-    assert!(refused(sign("alice", &seed(2), &text()).unwrap()).contains("another key"));
-    assert!(refused(sign("alice", &seed(1), "something else").unwrap()).contains("something else"));
+    let refused = |signature: BaselineSignature| verify(&signed(vec![signature]), &signers).unwrap_err().to_string();
+    assert!(refused(sign("mallory", &seed(1), &text()).unwrap()).contains("`mallory` is not an enrolled"));
+    assert!(refused(sign("alice", &seed(2), &text()).unwrap()).contains("different key"));
+    assert!(refused(sign("alice", &seed(1), "something else").unwrap()).contains("different content"));
     assert!(refused(sign("bob", &seed(1), &text()).unwrap()).contains("expired"));
-    assert!(refused(BaselineSignature { signature: "?".to_owned(), ..good }).contains("no signature"));
-    assert!(verify(&signed(Vec::new()), &signers).unwrap_err().to_string().contains("none at all"));
+    assert!(refused(BaselineSignature { signature: "?".to_owned(), ..good }).contains("malformed signature"));
+    assert!(verify(&signed(Vec::new()), &signers).unwrap_err().to_string().contains("unsigned"));
 }
 
 #[test]
@@ -94,14 +94,14 @@ fn a_bundle_is_read_only_if_somebody_who_may_has_signed_it_and_not_something_els
     let signed = |text: &str, signature| SignedBundle { text: text.to_owned(), signatures: vec![signature] };
     let refused =
         |bundle: &SignedBundle, now| verify_bundle(bundle, &signers, at(now)).unwrap_err().to_string();
-    // The text is none, and that is not looked at before the signature.
-    let stranger = signed("x", sign_bundle("mallory", &seed(2), "x").unwrap());
-    assert!(refused(&stranger, 1_000).contains("`mallory` may not sign"));
+    // The text is not a bundle, but the signature is checked before the text is parsed.
+    let not_enrolled = signed("x", sign_bundle("mallory", &seed(2), "x").unwrap());
+    assert!(refused(&not_enrolled, 1_000).contains("`mallory` is not an enrolled signer"));
     let wrong_key = signed("x", sign_bundle("alice", &seed(2), "x").unwrap());
-    assert!(refused(&wrong_key, 1_000).contains("another key"));
+    assert!(refused(&wrong_key, 1_000).contains("different key"));
     let baseline = signed(&text(), sign("alice", &seed(1), &text()).unwrap());
-    assert!(refused(&baseline, 1_000).contains("signed something else"), "a signature under a baseline");
+    assert!(refused(&baseline, 1_000).contains("signed different content"), "a baseline signature");
     let good = signed("x", sign_bundle("alice", &seed(1), "x").unwrap());
     assert!(refused(&good, 6_000).contains("expired"));
-    assert!(refused(&good, 1_000).contains("no bundle"));
+    assert!(refused(&good, 1_000).contains("not a bundle"));
 }

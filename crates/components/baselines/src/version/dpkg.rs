@@ -1,23 +1,23 @@
-//! Versions of Debian's packages: `[epoch:]upstream[-revision]` (Debian Policy 5.6.12, deb-version(7)).
+//! Debian package versions: `[epoch:]upstream[-revision]` (Debian Policy 5.6.12, deb-version(7)).
 //!
-//! The epochs are numbers. The other two parts are cut into stretches that are digits and stretches that are
-//! not, and compared stretch by stretch: digits as numbers, the rest character by character, where `~` is
-//! before the end, the end before letters, and letters before everything else.
+//! Epochs are compared numerically. The other two parts are split into alternating runs of digits and non-digits,
+//! which are compared in turn. Digits are compared numerically, and non-digits character by character in this order:
+//! `~`, the end of the run, letters, all other characters.
 
 use std::cmp::Ordering;
 use std::iter::Peekable;
 use std::str::Bytes;
 
-/// dpkg keeps an epoch in an `int`.
+/// dpkg stores the epoch in an `int`.
 const EPOCH_MAX: u32 = i32::MAX as u32;
 
-/// Whether dpkg takes it for a version without a warning.
+/// Checks that dpkg would accept `text` as a version without a warning.
 pub(super) fn check(text: &str) -> Result<(), &'static str> {
     let rest = match text.split_once(':') {
         Some((epoch, rest)) => {
             let number = epoch.parse().ok().filter(|number: &u32| *number <= EPOCH_MAX);
             if number.is_none() || epoch.starts_with('+') {
-                return Err("what is before its first colon is no epoch");
+                return Err("the text before the first colon is not a valid epoch");
             }
             rest
         }
@@ -25,25 +25,25 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
     };
     let (upstream, revision) = rest.rsplit_once('-').unwrap_or((rest, ""));
     if !upstream.starts_with(|first: char| first.is_ascii_digit()) {
-        return Err("its upstream version does not begin with a digit");
+        return Err("the upstream version must begin with a digit");
     }
     let has = |part: &str, more: &str| part.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c));
     if !has(upstream, ".-+~:") {
-        return Err("its upstream version has something other than letters, digits and . - + ~ :");
+        return Err("the upstream version may contain only letters, digits and . - + ~ :");
     }
     if !has(revision, ".+~") {
-        return Err("its revision has something other than letters, digits and . + ~");
+        return Err("the revision may contain only letters, digits and . + ~");
     }
     Ok(())
 }
 
-/// Also of texts that dpkg only warns about.
+/// Compares two versions, including those that dpkg accepts only with a warning.
 pub(super) fn order(a: &str, b: &str) -> Ordering {
     let (a, b) = (parts(a), parts(b));
     a.0.cmp(&b.0).then_with(|| of_parts(a.1, b.1)).then_with(|| of_parts(a.2, b.2))
 }
 
-/// Epoch, upstream version, revision. A revision that is not there is the same as `0`, since the end is.
+/// Splits a version into epoch, upstream version and revision. A missing revision compares equal to `0`.
 fn parts(text: &str) -> (u32, &str, &str) {
     let (epoch, rest) = text.split_once(':').unwrap_or(("0", text));
     let (upstream, revision) = rest.rsplit_once('-').unwrap_or((rest, ""));
@@ -61,19 +61,19 @@ fn of_parts(a: &str, b: &str) -> Ordering {
     Ordering::Equal
 }
 
-/// Up to the next digit of both.
+/// Consumes and compares the leading non-digit runs of both strings.
 fn of_words(a: &mut Peekable<Bytes<'_>>, b: &mut Peekable<Bytes<'_>>) -> Ordering {
     let is_word = |byte: &u8| !byte.is_ascii_digit();
     loop {
-        let (one, other) = (a.next_if(is_word), b.next_if(is_word));
-        let order = weight(one).cmp(&weight(other));
-        if order.is_ne() || (one, other) == (None, None) {
+        let (left, right) = (a.next_if(is_word), b.next_if(is_word));
+        let order = weight(left).cmp(&weight(right));
+        if order.is_ne() || (left, right) == (None, None) {
             return order;
         }
     }
 }
 
-/// Of a character, or of the end of a stretch.
+/// Returns the sort weight of a character; `None` stands for the end of a run.
 fn weight(byte: Option<u8>) -> i32 {
     match byte {
         Some(b'~') => -1,
@@ -83,15 +83,15 @@ fn weight(byte: Option<u8>) -> i32 {
     }
 }
 
-/// Of any length.
+/// Consumes and compares the leading digit runs numerically. They can have any length.
 fn of_numbers(a: &mut Peekable<Bytes<'_>>, b: &mut Peekable<Bytes<'_>>) -> Ordering {
     while a.next_if_eq(&b'0').is_some() {}
     while b.next_if_eq(&b'0').is_some() {}
     let mut first = Ordering::Equal;
     loop {
         match (a.next_if(u8::is_ascii_digit), b.next_if(u8::is_ascii_digit)) {
-            (Some(one), Some(other)) => first = first.then(one.cmp(&other)),
-            (one, other) => return one.is_some().cmp(&other.is_some()).then(first),
+            (Some(left), Some(right)) => first = first.then(left.cmp(&right)),
+            (left, right) => return left.is_some().cmp(&right.is_some()).then(first),
         }
     }
 }

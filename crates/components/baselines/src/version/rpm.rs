@@ -1,18 +1,18 @@
-//! Versions of rpm's packages: `[epoch:]version[-release]` (rpm-version(7)).
+//! RPM package versions: `[epoch:]version[-release]` (rpm-version(7)).
 //!
-//! The epochs are numbers. The other two parts are cut into stretches of digits and stretches of letters; what is
-//! neither only separates. Stretches are compared one by one: numbers as numbers, words as text, and a number
-//! is newer than a word. If all are the same, whoever has more is newer. `~` is older than the end, for what
-//! comes before a release; `^` is newer than the end and older than anything else, for what comes after one.
+//! Epochs are compared numerically. The other two parts are split into segments of digits and segments of letters;
+//! other characters are separators. Segments are compared in turn, digits numerically and letters lexically, and a
+//! numeric segment is newer than an alphabetic one. If all are equal, the version with more segments is newer. `~`
+//! (pre-release) sorts before the end of the string; `^` (post-release) sorts after the end but before all else.
 
 use std::cmp::Ordering;
 
-/// Whether rpm could have written it.
+/// Checks that `text` is a valid rpm version.
 pub(super) fn check(text: &str) -> Result<(), &'static str> {
     let rest = match text.split_once(':') {
         Some((epoch, rest)) => {
             if epoch.starts_with('+') || epoch.parse::<u32>().is_err() {
-                return Err("what is before its colon is no epoch");
+                return Err("the text before the colon is not a valid epoch");
             }
             rest
         }
@@ -20,16 +20,17 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
     };
     let (version, release) = rest.split_once('-').map_or((rest, None), |(a, b)| (a, Some(b)));
     if version.is_empty() || release.is_some_and(str::is_empty) {
-        return Err("its version or its release is empty");
+        return Err("the version or the release is empty");
     }
     if !rest.chars().all(|c| c.is_alphanumeric() || ".-_+~^%{}".contains(c)) || rest.matches('-').count() > 1
     {
-        return Err("it has something other than letters, digits and . _ + ~ ^, or a second hyphen");
+        return Err("only letters, digits, . _ + ~ ^ and a single hyphen are allowed");
     }
     Ok(())
 }
 
-/// Nothing, if one has a release and the other has none: rpm itself then takes any release for the right one.
+/// Compares two versions. Returns `None` if they differ only in that one has no release, because rpm treats a missing
+/// release as matching any release.
 pub(super) fn order(a: &str, b: &str) -> Option<Ordering> {
     let (a, b) = (parts(a), parts(b));
     let order = a.0.cmp(&b.0).then_with(|| of_parts(a.1, b.1));
@@ -41,7 +42,7 @@ pub(super) fn order(a: &str, b: &str) -> Option<Ordering> {
     }
 }
 
-/// Epoch, version, release.
+/// Splits a version into epoch, version and release.
 fn parts(text: &str) -> (u32, &str, Option<&str>) {
     let (epoch, rest) = text.split_once(':').unwrap_or(("0", text));
     let (version, release) = rest.split_once('-').map_or((rest, None), |(a, b)| (a, Some(b)));
@@ -64,10 +65,10 @@ fn of_parts(a: &str, b: &str) -> Ordering {
             (Some(_), None) => Ordering::Greater,
             (Some(b'^'), _) => Ordering::Less,
             (_, Some(b'^')) => Ordering::Greater,
-            (Some(one), Some(other)) => {
-                let numbers = one.is_ascii_digit();
-                if numbers != other.is_ascii_digit() {
-                    return numbers.cmp(&other.is_ascii_digit());
+            (Some(left), Some(right)) => {
+                let numbers = left.is_ascii_digit();
+                if numbers != right.is_ascii_digit() {
+                    return numbers.cmp(&right.is_ascii_digit());
                 }
                 let (ours, after_ours) = stretch(a, numbers);
                 let (theirs, after_theirs) = stretch(b, numbers);
@@ -81,19 +82,19 @@ fn of_parts(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// Without what only separates.
+/// Skips leading separators.
 fn from_next(text: &[u8]) -> &[u8] {
-    let means = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'~' | b'^');
-    &text[text.iter().position(means).unwrap_or(text.len())..]
+    let is_significant = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'~' | b'^');
+    &text[text.iter().position(is_significant).unwrap_or(text.len())..]
 }
 
-/// The digits, or the letters, with which it begins; and the rest.
+/// Splits off the leading segment of digits or letters, and returns it with the remainder.
 fn stretch(text: &[u8], digits: bool) -> (&[u8], &[u8]) {
     let is_in = |byte: &u8| if digits { byte.is_ascii_digit() } else { byte.is_ascii_alphabetic() };
     text.split_at(text.iter().position(|byte| !is_in(byte)).unwrap_or(text.len()))
 }
 
-/// Of any length.
+/// Compares two digit strings of any length numerically.
 fn of_numbers(a: &[u8], b: &[u8]) -> Ordering {
     let [a, b] = [a, b].map(|digits| {
         let zeros = digits.iter().take_while(|digit| **digit == b'0').count();

@@ -1,19 +1,18 @@
-//! The version of a library that nobody has packaged: the set of symbol versions that it defines, such as
+//! The version of an unpackaged library: the set of symbol versions that it defines, such as
 //! `GLIBC_2.2.5 GLIBC_2.34`.
 //!
-//! A library keeps what it has once promised and adds to it, so whoever defines all that another one does, and
-//! more, is newer. Two that each define something of their own are not ordered: they are different libraries,
-//! or a branch with a patch of its own.
+//! A library keeps its existing symbol versions and adds new ones, so a strict superset is newer. If neither set
+//! contains the other, they are unordered: the libraries are unrelated, or one is a fork with its own patches.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 pub(super) fn check(text: &str) -> Result<(), &'static str> {
     if text.is_empty() {
-        return Err("it defines no symbol versions, so nothing orders it");
+        return Err("the library defines no symbol versions, so it cannot be ordered");
     }
     if text.chars().any(char::is_control) {
-        return Err("a name of a symbol version has a control character");
+        return Err("a symbol version name contains a control character");
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
-//! The vectors of whoever made the rules; what is no version; that an order is one.
+//! Tests of versions: upstream test vectors, invalid versions, and the properties of a total order.
 
 use super::{Scheme, Version, dpkg, rpm};
 use proptest::prelude::*;
 use std::cmp::Ordering;
 
-/// Lines of two versions and how the first compares with the second.
+/// Parses test vectors. Each line has two versions and the result of comparing the first with the second.
 fn vectors(text: &str) -> impl Iterator<Item = (&str, &str, Ordering)> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| {
@@ -14,7 +14,7 @@ fn vectors(text: &str) -> impl Iterator<Item = (&str, &str, Ordering)> {
     })
 }
 
-/// Both ways round.
+/// Checks each test vector in both directions.
 fn check(text: &str, order: impl Fn(&str, &str) -> Option<Ordering>) {
     for (a, b, expected) in vectors(text) {
         assert_eq!(order(a, b), Some(expected), "{a} {b}");
@@ -102,14 +102,14 @@ fn what_dpkg_refuses_or_warns_about_is_no_version() {
 
 #[test]
 fn what_is_no_version_says_why() {
-    let why = |scheme, text| Version::parse(scheme, text).unwrap_err().to_string();
+    let error = |scheme, text| Version::parse(scheme, text).unwrap_err().to_string();
     assert_eq!(
-        why(Scheme::Dpkg, "foo5.2"),
-        "\"foo5.2\" is no version of dpkg: its upstream version does not begin with a digit"
+        error(Scheme::Dpkg, "foo5.2"),
+        "\"foo5.2\" is not a valid dpkg version: the upstream version must begin with a digit"
     );
     assert_eq!(
-        why(Scheme::Semver, "1.0"),
-        "\"1.0\" is no version of semver: it is not major.minor.patch, with [-pre][+build]"
+        error(Scheme::Semver, "1.0"),
+        "\"1.0\" is not a valid semver version: expected major.minor.patch[-pre][+build]"
     );
     for text in ["", "-1", "1-", "x:1", "1 2", "1-2-3", "1/2"] {
         assert!(Version::parse(Scheme::Rpm, text).is_err(), "{text}");
@@ -126,7 +126,7 @@ fn of_rpm_an_epoch_decides_before_the_version_and_the_release_after_it() {
     assert_eq!(order("0:2.0-1", "2.0-1"), Some(Ordering::Equal));
     assert_eq!(order("2.0-1.el9", "2.0-1.el9_2"), Some(Ordering::Less));
     assert_eq!(order("2.0-9", "2.0-10"), Some(Ordering::Less));
-    assert_eq!(order("2.0", "2.0-10"), None, "rpm takes any release for that");
+    assert_eq!(order("2.0", "2.0-10"), None, "a missing release matches any release");
     assert_eq!(order("2.1", "2.0-10"), Some(Ordering::Greater));
 }
 
@@ -136,26 +136,26 @@ fn a_library_is_newer_when_it_defines_all_that_another_one_does_and_more() {
     assert_eq!(order("HELPER_3", "HELPER_3 HELPER_4"), Some(Ordering::Less));
     assert_eq!(order("HELPER_4 HELPER_3", "HELPER_3"), Some(Ordering::Greater));
     assert_eq!(order("HELPER_4 HELPER_3", "HELPER_3  HELPER_4"), Some(Ordering::Equal));
-    assert_eq!(order("HELPER_3 HELPER_4", "HELPER_3 FORK_1"), None, "neither is the other's successor");
+    assert_eq!(order("HELPER_3 HELPER_4", "HELPER_3 FORK_1"), None, "neither set contains the other");
 }
 
 #[test]
 fn what_has_another_scheme_is_not_ordered() {
     let schemes = [Scheme::Dpkg, Scheme::Rpm, Scheme::Semver, Scheme::Symbols];
-    for one in schemes {
+    for scheme in schemes {
         for other in schemes {
-            let order = version(one, "1.0.0").order(&version(other, "1.0.0"));
-            assert_eq!(order, (one == other).then_some(Ordering::Equal), "{one} {other}");
+            let order = version(scheme, "1.0.0").order(&version(other, "1.0.0"));
+            assert_eq!(order, (scheme == other).then_some(Ordering::Equal), "{scheme} {other}");
         }
     }
 }
 
-/// Texts in which the rules of both meet as often as possible.
+/// Generates strings that exercise as many dpkg and rpm rules as possible.
 fn text() -> impl Strategy<Value = String> {
     "[0-2]{0,2}[:~^.a-c+-]{0,2}[0-1]{0,3}[~^.aB-]{0,2}[0-9]{0,2}"
 }
 
-/// An order is total, the same both ways round, and goes on over a third.
+/// Asserts that `order` is reflexive, antisymmetric and transitive on three values.
 fn is_an_order(order: impl Fn(&str, &str) -> Ordering, [a, b, c]: [&str; 3]) {
     assert_eq!(order(a, a), Ordering::Equal, "{a}");
     assert_eq!(order(a, b), order(b, a).reverse(), "{a} {b}");
@@ -171,16 +171,16 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20_000))]
 
     #[test]
-    fn what_orders_is_an_order(a in text(), b in text(), c in text()) {
+    fn comparison_is_total_order(a in text(), b in text(), c in text()) {
         is_an_order(dpkg::order, [&a, &b, &c]);
-        // Both with a release, since without one rpm's rule is none.
+        // Add a release to each version, because rpm's order is not total without one.
         let released = [&a, &b, &c].map(|text| text.replace('-', "_") + "-1");
         let released = released.each_ref().map(String::as_str);
         is_an_order(|a, b| rpm::order(a, b).unwrap(), released);
     }
 
     #[test]
-    fn no_text_is_too_strange(a in ".{0,40}", b in ".{0,40}") {
+    fn arbitrary_text_does_not_panic(a in ".{0,40}", b in ".{0,40}") {
         for scheme in [Scheme::Dpkg, Scheme::Rpm, Scheme::Semver, Scheme::Symbols] {
             if let (Ok(a), Ok(b)) = (Version::parse(scheme, &a), Version::parse(scheme, &b)) {
                 let _ = a.order(&b);
