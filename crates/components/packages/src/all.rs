@@ -1,4 +1,4 @@
-//! All package managers of this machine, asked as one.
+//! A single query interface over all package managers on this machine.
 
 use crate::DatabaseError;
 use crate::dpkg::{Dpkg, Stamp};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// The databases of a machine, as they were when they were read.
+/// A snapshot of a machine's package databases.
 #[derive(Debug, Default)]
 pub struct Packages {
     dpkg: Option<Dpkg>,
@@ -18,13 +18,13 @@ pub struct Packages {
 /// The package that a file belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileOwner {
-    /// The package: of several that have the file the last by name, which is told apart from none.
+    /// The owning package. If several packages own the file, this is the last by name; the others are not reported.
     pub package: PackageVersion,
-    /// Whether the file is what it brought; nothing: nobody has noted it.
+    /// Whether the file matches the package's checksum; `None` if no checksum is recorded.
     pub as_packaged: Option<bool>,
 }
 
-/// Whether the system whose root is there has a database of such packages, in whatever state.
+/// Returns whether the system at `root` has a package database of this scheme, even a damaged one.
 #[must_use]
 pub fn has_database(root: &Path, scheme: PackageScheme) -> bool {
     match scheme {
@@ -34,7 +34,7 @@ pub fn has_database(root: &Path, scheme: PackageScheme) -> bool {
 }
 
 impl Packages {
-    /// Reads what there is, and says what cannot be read.
+    /// Reads the databases that exist, and returns an error for each one that cannot be read.
     #[must_use]
     pub fn read(root: &Path) -> (Self, Vec<DatabaseError>) {
         let mut problems = Vec::new();
@@ -45,22 +45,22 @@ impl Packages {
         (Self { dpkg, rpm: Rpm::find(root) }, problems)
     }
 
-    /// Of what state this is. One that differs from [`Self::stamp_now`] is to be read again.
+    /// Returns the change stamp of this snapshot. If it differs from [`Self::current_stamp`], read the databases again.
     #[must_use]
     pub fn stamp(&self) -> (Option<Stamp>, Option<SystemTime>) {
         (self.dpkg.as_ref().map(|dpkg| dpkg.stamp().clone()), self.rpm.as_ref().and_then(Rpm::stamp))
     }
 
-    /// Of what state the databases are now.
+    /// Returns the current change stamp of the databases on disk.
     #[must_use]
     pub fn stamp_now(&self) -> (Option<Stamp>, Option<SystemTime>) {
         (self.dpkg.as_ref().map(Dpkg::stamp_now), self.rpm.as_ref().and_then(Rpm::stamp_now))
     }
 
-    /// The packages of these files. A file of nobody's is not in the answer.
+    /// Returns the owning package of each path. Unowned paths are omitted.
     ///
     /// # Errors
-    /// A database cannot be read; what the others say is lost too.
+    /// Fails if any database cannot be read; results from the other databases are then discarded.
     pub fn file_owners(
         &self,
         paths: &BTreeSet<PathBuf>,
@@ -84,21 +84,21 @@ impl Packages {
         Ok(known)
     }
 
-    /// Whether a file is what its package brought, as far as that is noted; to which it belongs is known.
+    /// Returns whether a file of `package` matches its recorded checksum; `None` if no checksum is recorded.
     #[must_use]
     pub fn as_packaged(&self, path: &Path, package: &PackageVersion) -> Option<bool> {
         let dpkg = self.dpkg.as_ref().filter(|_| package.scheme == PackageScheme::Dpkg)?;
-        let is_it = |it: &&crate::dpkg::Package| it.name == package.name && it.version == package.version;
-        dpkg.as_packaged(path, dpkg.packages().iter().find(is_it)?)
+        let is_same_version = |candidate: &&crate::dpkg::Package| candidate.name == package.name && candidate.version == package.version;
+        dpkg.as_packaged(path, dpkg.packages().iter().find(is_same_version)?)
     }
 
-    /// Which of these packages are installed, in which version.
+    /// Returns the installed version of each named package that is installed.
     #[must_use]
     pub fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
-        let of_dpkg = self.dpkg.iter().flat_map(Dpkg::packages).filter(|it| names.contains(it.name.as_str()));
+        let of_dpkg = self.dpkg.iter().flat_map(Dpkg::packages).filter(|package| names.contains(package.name.as_str()));
         let mut installed: BTreeMap<String, PackageVersion> = of_dpkg
-            .map(|it| {
-                let (name, version) = (it.name.clone(), it.version.clone());
+            .map(|package| {
+                let (name, version) = (package.name.clone(), package.version.clone());
                 (name.clone(), PackageVersion { name, version, scheme: PackageScheme::Dpkg })
             })
             .collect();
@@ -110,11 +110,11 @@ impl Packages {
         installed
     }
 
-    /// When these packages were installed or changed last.
+    /// Returns the time at which each named dpkg package was last installed or changed.
     #[must_use]
     pub fn changed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, SystemTime> {
         let Some(dpkg) = &self.dpkg else { return BTreeMap::new() };
-        let wanted = dpkg.packages().iter().filter(|it| names.contains(it.name.as_str()));
-        wanted.filter_map(|it| Some((it.name.clone(), dpkg.unpacked(it)?))).collect()
+        let wanted = dpkg.packages().iter().filter(|package| names.contains(package.name.as_str()));
+        wanted.filter_map(|package| Some((package.name.clone(), dpkg.unpacked(package)?))).collect()
     }
 }

@@ -1,9 +1,8 @@
-//! A package that is not installed yet, whichever package manager it is for: read from its file, without that one's help.
+//! Reads a dpkg or rpm package file directly, without running the package manager.
 //!
-//! [`Archive`] is what both kinds have in common. Which kind a file is, its first bytes say, and not its name.
+//! [`Archive`] is the interface common to both formats. The format is detected by magic number, not by file name.
 //!
-//! Whoever made it may mean harm. Everything that is read has a bound, nothing is written, and a path with `..` in it
-//! is a file of nobody's.
+//! Package files are untrusted. Every read is bounded, nothing is written, and paths that contain `..` are ignored.
 
 use crate::System;
 use crate::deb::{Deb, MAGIC};
@@ -13,32 +12,33 @@ use std::collections::BTreeSet;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 
-/// The errors of reading a package file.
+/// An error in reading a package file.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// It cannot be read.
-    #[error("cannot read it: {0}")]
+    /// An I/O or decompression error occurred.
+    #[error("cannot read the package: {0}")]
     Unreadable(#[from] io::Error),
-    /// It is of no kind that is known here.
-    #[error("it is no package: it begins neither like one of Debian nor like one of rpm")]
+    /// The file has an unknown format.
+    #[error("the file is neither a Debian package nor an RPM package")]
     Unknown,
-    /// It is no Debian package.
-    #[error("it is no Debian package: {0}")]
+    /// The file is not a valid Debian package.
+    #[error("not a valid Debian package ({0})")]
     NotADeb(&'static str),
-    /// It is no package of rpm.
-    #[error("it is no package of rpm: {0}")]
+    /// The file is not a valid RPM package.
+    #[error("not a valid RPM package ({0})")]
     NotAnRpm(&'static str),
-    /// There is more in it than may be.
-    #[error("it has {what} of more than {most} bytes")]
+    /// A part of the package exceeds its size limit.
+    #[error("the package contains {what} of more than {most} bytes")]
     TooLarge {
         /// The part that is too large.
         what: &'static str,
-        /// How much may be there.
+        /// The limit.
         most: u64,
     },
-    /// A file of it belongs to somebody who is not known on the system that it is for.
+    /// The user or group that owns a file in the package does not exist on the target system.
     #[error(
-        "{} belongs to the {kind} `{name}`, and there is none on this system: make it on every node (`{kind}add --system {name}`)",
+        "{} belongs to the {kind} `{name}`, which does not exist on this system; create the {kind} on every node with \
+         `{kind}add --system {name}`",
         path.display()
     )]
     Ownerless {
@@ -51,55 +51,55 @@ pub enum ArchiveError {
     },
 }
 
-/// An entry of a package, while all of it is read.
+/// An entry of a package, passed to the visitor while the package is read.
 pub enum Entry<'a> {
-    /// A file, to be read now or never.
+    /// A regular file. Its content can be read only during the visitor call.
     File(&'a mut dyn Read),
-    /// A link to there, as it is written.
+    /// A symlink, with its literal target.
     Link(String),
-    /// Another name of a file that was read before.
+    /// A hard link to a file that was visited earlier.
     SameAs(PathBuf),
 }
 
-/// The owner and permissions of a file of a package.
+/// The owner and permissions of a file in a package.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owned {
     /// Permissions, as in chmod(1).
     pub mode: u32,
-    /// Its owner.
+    /// The user ID.
     pub uid: u32,
-    /// Its group.
+    /// The group ID.
     pub gid: u32,
 }
 
 /// The metadata of a package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Archive {
-    /// One of Debian.
+    /// A Debian package.
     Deb(Deb),
-    /// One of rpm.
+    /// An RPM package.
     Rpm(RpmFile),
 }
 
 impl Archive {
-    /// Reads what a package says of itself.
+    /// Reads the metadata of a package file.
     ///
     /// # Errors
-    /// [`ArchiveError`].
+    /// Fails if the file cannot be read or is not a valid package.
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
-        let mut begins = Vec::new();
+        let mut magic = Vec::new();
         file.seek(SeekFrom::Start(0))?;
-        file.by_ref().take(MAGIC.len() as u64).read_to_end(&mut begins)?;
-        if begins == MAGIC {
+        file.by_ref().take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+        if magic == MAGIC {
             Deb::read(file).map(Self::Deb)
-        } else if begins.starts_with(&rpm_file::MAGIC) {
+        } else if magic.starts_with(&rpm_file::MAGIC) {
             RpmFile::read(file).map(Self::Rpm)
         } else {
             Err(ArchiveError::Unknown)
         }
     }
 
-    /// Its name and version, as its package manager tells them once it is installed.
+    /// Returns the name and version, as the package manager reports them after installation.
     #[must_use]
     pub fn package(&self) -> PackageVersion {
         let (name, version, scheme) = match self {
@@ -118,7 +118,7 @@ impl Archive {
         }
     }
 
-    /// Its configuration files, which package managers leave as somebody has changed them.
+    /// Returns the configuration files, whose local changes package managers preserve.
     #[must_use]
     pub fn configuration(&self) -> &BTreeSet<PathBuf> {
         match self {
@@ -127,32 +127,32 @@ impl Archive {
         }
     }
 
-    /// Reads all of its files, folders left out, as they will be on that system. `most` bytes are unpacked for it at
-    /// most.
+    /// Calls `visit` for each entry except directories, with the path and owner that it will have on `system`.
+    /// Decompresses at most `max_bytes`.
     ///
     /// # Errors
-    /// [`ArchiveError`], and whatever `seen` says.
+    /// Fails if the package is invalid or too large, or if `visit` fails.
     pub fn each(
         &self,
         file: &mut (impl Read + Seek),
         system: &System,
-        most: u64,
-        seen: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
+        max_bytes: u64,
+        visit: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         match self {
-            Self::Deb(deb) => deb.each(file, &system.links, most, seen),
-            Self::Rpm(rpm) => rpm.each(file, system, most, seen),
+            Self::Deb(deb) => deb.each(file, &system.links, max_bytes, visit),
+            Self::Rpm(rpm) => rpm.each(file, system, max_bytes, visit),
         }
     }
 }
 
-/// What the file of a package is called where packages are kept: `NAME_VERSION_ARCHITECTURE.deb`, a colon written as
-/// apt writes it. rpm has underscores in names and versions, and a damaged database may have anything: they are written
-/// likewise, so that [`of_file_name`] reads what was meant.
+/// Returns the file name under which a package is stored: `NAME_VERSION_ARCHITECTURE.deb` or `.rpm`. Colons are
+/// percent-encoded as apt does. Underscores (valid in rpm names and versions) and slashes (possible in a damaged
+/// database) are encoded too, so that [`parse_file_name`] recovers the original values.
 #[must_use]
 pub fn file_name(package: &PackageVersion, architecture: &str) -> String {
     let part = |text: &str| {
-        ESCAPED.iter().fold(text.to_owned(), |text, (plain, written)| text.replace(*plain, written))
+        ESCAPED.iter().fold(text.to_owned(), |text, (plain, escaped)| text.replace(*plain, escaped))
     };
     let suffix = match package.scheme {
         PackageScheme::Dpkg => "deb",
@@ -161,7 +161,7 @@ pub fn file_name(package: &PackageVersion, architecture: &str) -> String {
     format!("{}_{}_{}.{suffix}", part(&package.name), part(&package.version), part(architecture))
 }
 
-/// The package of a file with such a name.
+/// Parses a file name produced by [`file_name`].
 #[must_use]
 pub fn of_file_name(name: &str) -> Option<PackageVersion> {
     let (rest, scheme) = match name.strip_suffix(".deb") {
@@ -169,13 +169,13 @@ pub fn of_file_name(name: &str) -> Option<PackageVersion> {
         None => (name.strip_suffix(".rpm")?, PackageScheme::Rpm),
     };
     let part = |text: &str| {
-        ESCAPED.iter().rev().fold(text.to_owned(), |text, (plain, written)| text.replace(written, plain))
+        ESCAPED.iter().rev().fold(text.to_owned(), |text, (plain, escaped)| text.replace(escaped, plain))
     };
     let mut parts = rest.split('_');
     Some(PackageVersion { name: part(parts.next()?), version: part(parts.next()?), scheme })
 }
 
-/// The percent sign first, so that it stands for itself.
+/// Escape sequences. The percent sign comes first, so that the other sequences are not escaped twice.
 const ESCAPED: [(&str, &str); 4] = [("%", "%25"), ("_", "%5f"), (":", "%3a"), ("/", "%2f")];
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
-//! A Debian package, read from its file without dpkg's help (deb(5), deb-control(5)).
+//! Reads a Debian package file without running dpkg (deb(5), deb-control(5)).
 //!
-//! An archive of ar(5) with two archives of tar(5) in it: `control.tar.*` says what it is, and mostly has a list of
-//! its files (`md5sums`); `data.tar.*` has the files. The first is some kilobytes and is always read. The second may
-//! be gigabytes, and is read only where it has to be known what a file would hold.
+//! A package is an ar(5) archive that contains two tar(5) archives. `control.tar.*` has the metadata and usually a
+//! file list (`md5sums`); it is a few kilobytes and is always read. `data.tar.*` has the files; it can be gigabytes
+//! and is read only when file contents are needed.
 //!
-//! Whoever made it may mean harm. Everything that is read has a bound, nothing is written, and a path with `..` in it
-//! is a file of nobody's.
+//! Package files are untrusted. Every read is bounded, nothing is written, and paths that contain `..` are ignored.
 
 mod members;
 mod write;
@@ -20,24 +19,24 @@ use std::path::{Path, PathBuf};
 pub(crate) use write::{MAGIC, begin, member};
 pub use write::{NewFile, write};
 
-/// All of `control.tar`, unpacked. Debian's largest are some hundred kilobytes.
+/// Maximum uncompressed size of `control.tar`, in bytes. Debian's largest are a few hundred kilobytes.
 const CONTROL_MAX: u64 = 32 << 20;
 
-/// A file that somebody asks for.
+/// Maximum size of a single file that is extracted into memory, in bytes.
 const FILE_MAX: u64 = 256 << 20;
 
 /// The metadata of a package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deb {
-    /// Its name.
+    /// The package name.
     pub name: String,
-    /// Its version; not checked.
+    /// The package version; not validated.
     pub version: String,
     /// `amd64`, `all`, …
     pub architecture: String,
-    /// The files that it says it has; nothing: it does not say. Configuration files are missing in it.
+    /// The files listed in `md5sums`, which excludes configuration files; `None` if the package has no `md5sums`.
     pub listed: Option<BTreeSet<PathBuf>>,
-    /// Its configuration files, which dpkg leaves as somebody has changed them.
+    /// The configuration files, whose local changes dpkg preserves.
     pub configuration: BTreeSet<PathBuf>,
     data: Member,
 }
@@ -49,26 +48,26 @@ pub struct DebFile {
     pub content: DebContent,
     /// Permissions, as in chmod(1).
     pub mode: u32,
-    /// Its owner.
+    /// The user ID.
     pub uid: u32,
-    /// Its group.
+    /// The group ID.
     pub gid: u32,
 }
 
 /// The content of a file of a package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DebContent {
-    /// These bytes.
+    /// The bytes of a regular file.
     Bytes(Vec<u8>),
-    /// It is a link to there, as it is written.
+    /// The literal target of a symlink.
     Link(String),
 }
 
 impl Deb {
-    /// Reads what a package says of itself.
+    /// Reads the metadata of a package file.
     ///
     /// # Errors
-    /// [`ArchiveError`].
+    /// Fails if the file cannot be read or is not a valid Debian package.
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
         let (control, data) = members::find(file)?;
         file.seek(SeekFrom::Start(control.start))?;
@@ -88,85 +87,85 @@ impl Deb {
                 _ => {}
             }
         }
-        let stanza = stanza.ok_or(ArchiveError::NotADeb("it has no control file"))?;
+        let stanza = stanza.ok_or(ArchiveError::NotADeb("no control file"))?;
         let field = |name: &str| {
-            let of_line = |line: &str| {
+            let parse_line = |line: &str| {
                 let (field, value) = line.split_once(':')?;
                 field.eq_ignore_ascii_case(name).then(|| value.trim().to_owned())
             };
-            stanza.lines().find_map(of_line).filter(|value| !value.is_empty())
+            stanza.lines().find_map(parse_line).filter(|value| !value.is_empty())
         };
         let (Some(name), Some(version)) = (field("Package"), field("Version")) else {
-            return Err(ArchiveError::NotADeb("its control file names no package or no version"));
+            return Err(ArchiveError::NotADeb("the control file has no package name or no version"));
         };
         let architecture = field("Architecture").unwrap_or_else(|| "all".to_owned());
         Ok(Self { name, version, architecture, listed, configuration, data })
     }
 
-    /// Whether it may have one of these files: it says so, or does not say which it has.
+    /// Returns whether the package may contain one of the `wanted` files: it lists one, or it has no file list.
     #[must_use]
     pub fn may_have(&self, wanted: &BTreeSet<PathBuf>, links: &RootLinks) -> bool {
-        let is_it = |path: &PathBuf| wanted.contains(&links.resolved(path));
-        self.listed.as_ref().is_none_or(|listed| listed.iter().any(is_it))
+        let is_wanted = |path: &PathBuf| wanted.contains(&links.resolved(path));
+        self.listed.as_ref().is_none_or(|listed| listed.iter().any(is_wanted))
     }
 
-    /// The files of these paths that it has. `most` bytes are unpacked for it at most.
+    /// Extracts the `wanted` files that the package contains. Decompresses at most `max_bytes` per pass.
     ///
     /// # Errors
-    /// [`ArchiveError`].
+    /// Fails if the package cannot be read, is invalid, or exceeds a size limit.
     pub fn files(
         &self,
         file: &mut (impl Read + Seek),
         wanted: &BTreeSet<PathBuf>,
         links: &RootLinks,
-        most: u64,
+        max_bytes: u64,
     ) -> Result<BTreeMap<PathBuf, DebFile>, ArchiveError> {
         let mut wanted = wanted.clone();
         loop {
-            let (found, others) = self.pass(file, &wanted, links, most)?;
-            // Files with several names are there once.
+            let (found, hard_links) = self.pass(file, &wanted, links, max_bytes)?;
+            // Hard-linked content is stored only once, so link targets may need another pass.
             let missing: BTreeSet<PathBuf> =
-                others.values().filter(|path| !wanted.contains(*path)).cloned().collect();
+                hard_links.values().filter(|path| !wanted.contains(*path)).cloned().collect();
             if missing.is_empty() {
-                return Ok(with_others(found, &others));
+                return Ok(with_others(found, &hard_links));
             }
             wanted.extend(missing);
         }
     }
 
-    /// Reads all of its files, folders left out. `most` bytes are unpacked for it at most.
+    /// Calls `visit` for each entry except directories. Decompresses at most `max_bytes`.
     ///
     /// # Errors
-    /// [`ArchiveError`], and whatever `seen` says.
+    /// Fails if the package is invalid or too large, or if `visit` fails.
     pub fn each(
         &self,
         file: &mut (impl Read + Seek),
         links: &RootLinks,
-        most: u64,
-        mut seen: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
+        max_bytes: u64,
+        mut visit: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         file.seek(SeekFrom::Start(self.data.start))?;
-        // Whoever reads a file meets the bound as an error of reading.
-        let mut seen = |path, owned, entry: Entry<'_>| match seen(path, owned, entry) {
-            Err(ArchiveError::Unreadable(error)) => Err(too_large(error, most)),
+        // The visitor sees the size limit as a read error; convert it back to `TooLarge`.
+        let mut visit = |path, owned, entry: Entry<'_>| match visit(path, owned, entry) {
+            Err(ArchiveError::Unreadable(error)) => Err(too_large(error, max_bytes)),
             other => other,
         };
-        let mut archive = tar::Archive::new(opened(file, &self.data, most)?);
-        for entry in archive.entries().map_err(|error| too_large(error, most))? {
-            let mut entry = entry.map_err(|error| too_large(error, most))?;
+        let mut archive = tar::Archive::new(opened(file, &self.data, max_bytes)?);
+        for entry in archive.entries().map_err(|error| too_large(error, max_bytes))? {
+            let mut entry = entry.map_err(|error| too_large(error, max_bytes))?;
             let Some(path) = inside(&entry.path()?).map(|path| links.resolved(&path)) else { continue };
             let owned = owned(entry.header());
-            let target = entry.link_name().ok().flatten().map(|it| it.into_owned());
+            let target = entry.link_name().ok().flatten().map(|name| name.into_owned());
             match (entry.header().entry_type(), target) {
                 (tar::EntryType::Regular | tar::EntryType::Continuous, _) => {
-                    seen(path, owned, Entry::File(&mut entry))?;
+                    visit(path, owned, Entry::File(&mut entry))?;
                 }
                 (tar::EntryType::Symlink, Some(target)) => {
-                    seen(path, owned, Entry::Link(target.to_string_lossy().into_owned()))?;
+                    visit(path, owned, Entry::Link(target.to_string_lossy().into_owned()))?;
                 }
                 (tar::EntryType::Link, Some(target)) => {
                     if let Some(other) = inside(&target) {
-                        seen(path, owned, Entry::SameAs(links.resolved(&other)))?;
+                        visit(path, owned, Entry::SameAs(links.resolved(&other)))?;
                     }
                 }
                 _ => {}
@@ -175,34 +174,34 @@ impl Deb {
         Ok(())
     }
 
-    /// Reads all of it once: the files, and of which other files some are only another name.
-    #[expect(clippy::type_complexity, reason = "both are read at once")]
+    /// Reads the data archive once. Returns the wanted files, and the targets of the wanted hard links.
+    #[expect(clippy::type_complexity, reason = "both maps are filled in one pass")]
     fn pass(
         &self,
         file: &mut (impl Read + Seek),
         wanted: &BTreeSet<PathBuf>,
         links: &RootLinks,
-        most: u64,
+        max_bytes: u64,
     ) -> Result<(BTreeMap<PathBuf, DebFile>, BTreeMap<PathBuf, PathBuf>), ArchiveError> {
         file.seek(SeekFrom::Start(self.data.start))?;
-        let mut archive = tar::Archive::new(opened(file, &self.data, most)?);
-        let (mut found, mut others) = (BTreeMap::new(), BTreeMap::new());
-        for entry in archive.entries().map_err(|error| too_large(error, most))? {
-            let mut entry = entry.map_err(|error| too_large(error, most))?;
+        let mut archive = tar::Archive::new(opened(file, &self.data, max_bytes)?);
+        let (mut found, mut hard_links) = (BTreeMap::new(), BTreeMap::new());
+        for entry in archive.entries().map_err(|error| too_large(error, max_bytes))? {
+            let mut entry = entry.map_err(|error| too_large(error, max_bytes))?;
             let Some(path) = inside(&entry.path()?).map(|path| links.resolved(&path)) else { continue };
             if !wanted.contains(&path) {
                 continue;
             }
             let header = entry.header().clone();
             let target =
-                |entry: &tar::Entry<'_, _>| entry.link_name().ok().flatten().map(|it| it.into_owned());
+                |entry: &tar::Entry<'_, _>| entry.link_name().ok().flatten().map(|name| name.into_owned());
             let content = match header.entry_type() {
                 tar::EntryType::Regular | tar::EntryType::Continuous => {
                     if header.size()? > FILE_MAX {
                         return Err(ArchiveError::TooLarge { what: "a file", most: FILE_MAX });
                     }
                     let mut bytes = Vec::new();
-                    entry.read_to_end(&mut bytes).map_err(|error| too_large(error, most))?;
+                    entry.read_to_end(&mut bytes).map_err(|error| too_large(error, max_bytes))?;
                     DebContent::Bytes(bytes)
                 }
                 tar::EntryType::Symlink => {
@@ -211,7 +210,7 @@ impl Deb {
                 }
                 tar::EntryType::Link => {
                     if let Some(other) = target(&entry).as_deref().and_then(inside) {
-                        others.insert(path, links.resolved(&other));
+                        hard_links.insert(path, links.resolved(&other));
                     }
                     continue;
                 }
@@ -220,21 +219,21 @@ impl Deb {
             let Owned { mode, uid, gid } = owned(&header);
             found.insert(path, DebFile { content, mode, uid, gid });
         }
-        Ok((found, others))
+        Ok((found, hard_links))
     }
 }
 
 fn owned(header: &tar::Header) -> Owned {
-    let number = |number: io::Result<u64>| number.ok().and_then(|it| u32::try_from(it).ok()).unwrap_or(0);
+    let number = |number: io::Result<u64>| number.ok().and_then(|value| u32::try_from(value).ok()).unwrap_or(0);
     let (uid, gid) = (number(header.uid()), number(header.gid()));
     Owned { mode: header.mode().unwrap_or(0) & 0o7777, uid, gid }
 }
 
 fn with_others(
     mut found: BTreeMap<PathBuf, DebFile>,
-    others: &BTreeMap<PathBuf, PathBuf>,
+    hard_links: &BTreeMap<PathBuf, PathBuf>,
 ) -> BTreeMap<PathBuf, DebFile> {
-    for (path, other) in others {
+    for (path, other) in hard_links {
         if let Some(file) = found.get(other).cloned() {
             found.insert(path.clone(), file);
         }
@@ -242,25 +241,25 @@ fn with_others(
     found
 }
 
-/// An archive inside, unpacked as it is read.
+/// Opens an inner archive for streaming decompression.
 fn opened<'f>(
     file: &'f mut (impl Read + Seek),
     member: &Member,
-    most: u64,
+    max_bytes: u64,
 ) -> Result<Bounded<Box<dyn Read + 'f>>, ArchiveError> {
-    Ok(unpacked(file.take(member.length), member.compression, most)?)
+    Ok(unpacked(file.take(member.length), member.compression, max_bytes)?)
 }
 
-/// The paths of `md5sums`.
+/// Parses the paths in `md5sums`.
 fn sums(text: &str) -> BTreeSet<PathBuf> {
-    let of_line = |line: &str| inside(Path::new(line.split_once("  ")?.1));
-    text.lines().filter_map(of_line).collect()
+    let parse_line = |line: &str| inside(Path::new(line.split_once("  ")?.1));
+    text.lines().filter_map(parse_line).collect()
 }
 
-/// The paths of `conffiles`. Words before a path say what becomes of it (deb-conffiles(5)).
+/// Parses the paths in `conffiles`. Any words before a path are flags (deb-conffiles(5)).
 fn conffiles(text: &str) -> BTreeSet<PathBuf> {
-    let of_line = |line: &str| inside(Path::new(line.split_whitespace().last()?));
-    text.lines().filter_map(of_line).collect()
+    let parse_line = |line: &str| inside(Path::new(line.split_whitespace().last()?));
+    text.lines().filter_map(parse_line).collect()
 }
 
 #[cfg(test)]

@@ -1,17 +1,17 @@
-//! The database of dpkg, in `/var/lib/dpkg` (dpkg(1), deb-src-control(5)).
+//! Reads the dpkg database in `/var/lib/dpkg` (dpkg(1), deb-src-control(5)).
 //!
-//! | Read | For |
+//! | File | Content |
 //! |---|---|
-//! | `status`, and `updates/`, which is newer where a run of dpkg was cut short | the packages, with version and state |
+//! | `status`, and `updates/` (newer after an interrupted dpkg run) | the packages, with version and state |
 //! | `info/PACKAGE.list`, `info/PACKAGE:ARCHITECTURE.list` | the paths of a package |
-//! | `diversions` | where the file of a package has been put instead |
+//! | `diversions` | the alternative locations of diverted files |
 //!
-//! dpkg replaces each of these files by renaming a finished one over it, so what is read is whole, without its
-//! lock; but while it works, `status` and `info` may be from before and after. Whoever must know asks again when
-//! [`Dpkg::stamp`] has changed.
+//! dpkg replaces each file by an atomic rename, so each file can be read consistently without the lock. While dpkg
+//! runs, however, `status` and `info` can reflect different points in time. Callers that need a consistent view read
+//! the database again when [`Dpkg::stamp`] has changed.
 //!
-//! Paths are compared as they are after links of the root folder are followed (`/lib` to `/usr/lib`), since
-//! packages use both names.
+//! Paths are compared after resolving symlinks in the root directory (`/lib` to `/usr/lib`), because packages use
+//! both forms.
 
 mod diversions;
 mod stanza;
@@ -24,19 +24,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// A run of dpkg takes away what was there a moment ago for as long as it goes on, but not between each two looks.
+/// Maximum number of retries when a running dpkg removes a file from `updates/` between listing and reading it.
 const TRIES: usize = 100;
 
-/// A package of which files are there.
+/// A package whose files are at least partly installed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Package {
-    /// Its name, without an architecture.
+    /// The name, without an architecture suffix.
     pub name: String,
     /// `amd64`, `all`, …
     pub architecture: String,
-    /// As dpkg has it; not checked.
+    /// The version recorded by dpkg; not validated.
     pub version: String,
-    /// Nothing of its unpacking or configuring is left to be done.
+    /// Whether the package is fully unpacked and configured.
     pub whole: bool,
 }
 
@@ -50,70 +50,70 @@ pub struct Dpkg {
     stamp: Stamp,
 }
 
-/// When the database was changed last. Two that differ are of different states.
+/// The modification times of the database. Different stamps mean that the database has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stamp([Option<SystemTime>; 4]);
 
 impl Dpkg {
-    /// Reads the database of the system whose root is there; nothing, if it has none.
+    /// Reads the database of the system at `root`. Returns `None` if the system has no dpkg database.
     ///
     /// # Errors
-    /// If it cannot be read, or is damaged.
+    /// Fails if the database cannot be read or is damaged.
     pub fn read(root: &Path) -> Result<Option<Self>, DatabaseError> {
-        let folder = root.join("var/lib/dpkg");
-        let status = folder.join("status");
+        let dir = root.join("var/lib/dpkg");
+        let status = dir.join("status");
         if !status.exists() {
             return Ok(None);
         }
         let mut tries = 0..TRIES;
         let (stamp, packages) = loop {
-            let stamp = stamp(&folder);
-            match packages(&folder, &status) {
+            let stamp = stamp(&dir);
+            match packages(&dir, &status) {
                 Ok(packages) => break (stamp, packages),
-                // dpkg is at work, and has just written it into `status`: there it is now.
+                // dpkg is running and has just merged this update into `status`, so read again.
                 Err(DatabaseError::Unreadable { source, .. })
                     if source.kind() == io::ErrorKind::NotFound && tries.next().is_some() => {}
                 Err(error) => return Err(error),
             }
         };
-        let diversions = match text(&folder.join("diversions")) {
-            Ok(text) => Diversions::read(&folder.join("diversions"), &text)?,
+        let diversions = match text(&dir.join("diversions")) {
+            Ok(text) => Diversions::read(&dir.join("diversions"), &text)?,
             Err(DatabaseError::Unreadable { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Diversions::default()
             }
             Err(error) => return Err(error),
         };
-        Ok(Some(Self { folder, packages, diversions, links: RootLinks::read(root), stamp }))
+        Ok(Some(Self { folder: dir, packages, diversions, links: RootLinks::read(root), stamp }))
     }
 
-    /// All of it.
+    /// Returns all installed packages.
     #[must_use]
     pub fn packages(&self) -> &[Package] {
         &self.packages
     }
 
-    /// Of what state this is.
+    /// Returns the change stamp of this snapshot.
     #[must_use]
     pub fn stamp(&self) -> &Stamp {
         &self.stamp
     }
 
-    /// Of what state the database is now.
+    /// Returns the current change stamp of the database on disk.
     #[must_use]
     pub fn stamp_now(&self) -> Stamp {
         stamp(&self.folder)
     }
 
-    /// To which packages these files belong. A file of nobody's is not in the answer; one of several, which is
-    /// one that somebody has overwritten by force, has them all.
+    /// Returns the owning packages of each path. Unowned paths are omitted. A file that was overwritten by force has
+    /// several owners.
     ///
     /// # Errors
-    /// If the list of a package cannot be read.
+    /// Fails if the file list of a package cannot be read.
     pub fn owners<'a>(
         &'a self,
         paths: &BTreeSet<PathBuf>,
     ) -> Result<BTreeMap<PathBuf, Vec<&'a Package>>, DatabaseError> {
-        // Under which names packages may list it.
+        // Maps each name under which a package might list a file to the requested paths.
         let mut wanted: BTreeMap<String, Vec<&PathBuf>> = BTreeMap::new();
         for path in paths {
             let Some(text) = path.to_str() else { continue };
@@ -124,15 +124,15 @@ impl Dpkg {
             }
             wanted.entry(resolved).or_default().push(path);
         }
-        // Links lead to other folders, and leave the last part of a path as it is: most lines are passed over by it.
+        // Root symlinks never change the last path component, so it is a cheap filter for most lines.
         let names: HashSet<String> = wanted.keys().map(|path| name(path).to_owned()).collect();
         let mut owners: BTreeMap<PathBuf, Vec<&Package>> = BTreeMap::new();
         for package in &self.packages {
             let (path, text) = self.list(package)?;
             for line in text.lines() {
                 if !line.starts_with('/') {
-                    let line = 1 + text.lines().take_while(|one| *one != line).count();
-                    return Err(DatabaseError::Damaged { path, line, why: "it is no absolute path" });
+                    let line = 1 + text.lines().take_while(|other| *other != line).count();
+                    return Err(DatabaseError::Damaged { path, line, why: "not an absolute path" });
                 }
                 if !names.contains(name(line)) {
                     continue;
@@ -148,18 +148,18 @@ impl Dpkg {
         Ok(owners)
     }
 
-    /// Whether a file is what its package brought, by the checksum that dpkg has noted; nothing, where it has
-    /// noted none.
+    /// Returns whether a file matches the checksum that dpkg recorded for it; `None` if no checksum is recorded or
+    /// the file cannot be read.
     #[must_use]
     pub fn as_packaged(&self, file: &Path, package: &Package) -> Option<bool> {
         let listed = self.noted(package).or_else(|| self.noted_without_architecture(package))?;
         let wanted = file.to_str().map(|text| self.resolved(text))?;
-        let noted = listed.lines().find_map(|line| {
+        let recorded = listed.lines().find_map(|line| {
             let (sum, path) = line.split_once("  ")?;
             (self.there(&format!("/{path}"), package) == wanted).then_some(sum)
         })?;
         let sum = checksum(file).ok()?;
-        Some(sum == noted)
+        Some(sum == recorded)
     }
 
     fn noted(&self, package: &Package) -> Option<String> {
@@ -171,15 +171,15 @@ impl Dpkg {
         text(&self.folder.join("info").join(format!("{}.md5sums", package.name))).ok()
     }
 
-    /// When a package was unpacked last: dpkg writes its list then.
+    /// Returns the time at which a package was last unpacked, which is when dpkg writes its file list.
     #[must_use]
     pub fn unpacked(&self, package: &Package) -> Option<SystemTime> {
         let (path, _) = self.list(package).ok()?;
         std::fs::metadata(path).and_then(|found| found.modified()).ok()
     }
 
-    /// The files of a package. dpkg takes one without a list, as a crash or a full disk leaves it, for one without files;
-    /// so does this, or the owners of all other files would be unknown.
+    /// Reads the file list of a package. Like dpkg, treats a missing list (after a crash or on a full disk) as empty;
+    /// otherwise the owners of all other files could not be determined.
     fn list(&self, package: &Package) -> Result<(PathBuf, String), DatabaseError> {
         let path = self.info(package, "list");
         match text(&path) {
@@ -190,26 +190,26 @@ impl Dpkg {
         }
     }
 
-    /// The installed packages of this name, or of `NAME:ARCHITECTURE`.
+    /// Returns the installed packages that match `NAME` or `NAME:ARCHITECTURE`.
     pub(crate) fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Package> {
         let (name, architecture) =
             name.split_once(':').map_or((name, None), |(name, architecture)| (name, Some(architecture)));
-        let is_it = move |package: &&Package| {
-            package.name == name && architecture.is_none_or(|it| it == package.architecture)
+        let is_match = move |package: &&Package| {
+            package.name == name && architecture.is_none_or(|wanted| wanted == package.architecture)
         };
-        self.packages.iter().filter(is_it)
+        self.packages.iter().filter(is_match)
     }
 
-    /// Where something of a package is noted: `list`, `md5sums`, `postinst`, … Packages of which there can be several
-    /// architectures have it in the names of these files.
+    /// Returns the path of a package's file in `info/`: `list`, `md5sums`, `postinst`, … For multi-arch packages, the
+    /// file name includes the architecture.
     pub(crate) fn info(&self, package: &Package, kind: &str) -> PathBuf {
         let info = self.folder.join("info");
-        let with = format!("{}:{}", package.name, package.architecture);
-        let has_it = info.join(format!("{with}.list")).exists();
-        info.join(format!("{}.{kind}", if has_it { &with } else { &package.name }))
+        let qualified = format!("{}:{}", package.name, package.architecture);
+        let is_qualified = info.join(format!("{qualified}.list")).exists();
+        info.join(format!("{}.{kind}", if is_qualified { &qualified } else { &package.name }))
     }
 
-    /// All that is noted of a package in `status`, as it is written there.
+    /// Returns the package's complete stanza from `status` or a newer update, verbatim.
     pub(crate) fn stanza(&self, package: &Package) -> Result<Option<String>, DatabaseError> {
         let newest_first = updates(&self.folder)?.into_iter().rev();
         for path in newest_first.chain([self.folder.join("status")]) {
@@ -218,31 +218,31 @@ impl Dpkg {
                 let line = stanza.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(": "));
                 line == Some(value)
             };
-            let is_it = |stanza: &&str| {
+            let is_match = |stanza: &&str| {
                 has(stanza, "Package", &package.name) && has(stanza, "Architecture", &package.architecture)
             };
-            if let Some(found) = text.split("\n\n").find(is_it) {
+            if let Some(found) = text.split("\n\n").find(is_match) {
                 return Ok(Some(found.trim_matches('\n').to_owned()));
             }
         }
         Ok(None)
     }
 
-    /// Where the file is that a package lists under this path.
+    /// Applies diversions to a path listed by `package`, giving the file's actual location.
     pub(crate) fn put(&self, listed: &str, package: &Package) -> String {
         self.diversions.put(listed, &package.name)
     }
 
-    /// The same, after links of the root folder.
+    /// Like [`Self::apply_diversions`], but also resolves root symlinks.
     pub(crate) fn there(&self, listed: &str, package: &Package) -> String {
         self.resolved(&self.put(listed, package))
     }
 
-    /// Where files are put that belong at this path, and by which package.
+    /// Returns the diversions of `path`, each as its destination and the diverting package.
     pub(crate) fn diverted(&self, path: &Path) -> impl Iterator<Item = (&str, Option<&str>)> {
         let path = path.to_str().map(|path| self.resolved(path));
-        let is_it = move |from: &str| path.as_ref() == Some(&self.resolved(from));
-        self.diversions.all().filter(move |(from, ..)| is_it(from)).map(|(_, to, by)| (to, by))
+        let is_match = move |from: &str| path.as_ref() == Some(&self.resolved(from));
+        self.diversions.all().filter(move |(from, ..)| is_match(from)).map(|(_, to, by)| (to, by))
     }
 
     pub(crate) fn resolved(&self, path: &str) -> String {
@@ -254,11 +254,11 @@ fn name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// What a run that was cut short has noted and not yet put into `status`, in order.
-/// What `status` says, and what is newer.
-fn packages(folder: &Path, status: &Path) -> Result<Vec<Package>, DatabaseError> {
+/// Reads the packages from `status`, then applies in order the newer entries in `updates/`, which an interrupted
+/// dpkg run has not yet merged.
+fn packages(dir: &Path, status: &Path) -> Result<Vec<Package>, DatabaseError> {
     let mut all = BTreeMap::new();
-    for path in std::iter::once(status.to_owned()).chain(updates(folder)?) {
+    for path in std::iter::once(status.to_owned()).chain(updates(dir)?) {
         for stanza in stanza::read(&path, &text(&path)?)? {
             all.insert((stanza.name.clone(), stanza.architecture.clone()), stanza);
         }
@@ -266,8 +266,8 @@ fn packages(folder: &Path, status: &Path) -> Result<Vec<Package>, DatabaseError>
     Ok(all.into_values().filter_map(stanza::Stanza::package).collect())
 }
 
-fn updates(folder: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
-    let path = folder.join("updates");
+fn updates(dir: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
+    let path = dir.join("updates");
     let entries = match std::fs::read_dir(&path) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -282,12 +282,12 @@ fn updates(folder: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     Ok(found)
 }
 
-fn stamp(folder: &Path) -> Stamp {
-    let changed = |name: &str| std::fs::metadata(folder.join(name)).and_then(|found| found.modified()).ok();
+fn stamp(dir: &Path) -> Stamp {
+    let changed = |name: &str| std::fs::metadata(dir.join(name)).and_then(|found| found.modified()).ok();
     Stamp(["status", "updates", "info", "diversions"].map(changed))
 }
 
-/// MD5, in hexadecimal: what dpkg notes. It tells a mistake, and no intention.
+/// Computes the hexadecimal MD5 checksum that dpkg uses. It detects accidental changes, not tampering.
 pub(crate) fn checksum(file: &Path) -> io::Result<String> {
     use md5::{Digest as _, Md5};
     let mut file = std::fs::File::open(file)?;
@@ -306,7 +306,7 @@ pub(crate) fn hexadecimal(digest: md5::Md5) -> String {
     md5::Digest::finalize(digest).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What is no UTF-8 belongs to no field that is read here.
+/// Reads a file as lossy UTF-8. Invalid bytes do not occur in the fields used here.
 fn text(path: &Path) -> Result<String, DatabaseError> {
     let read = std::fs::read(path);
     let bytes = read.map_err(|source| DatabaseError::Unreadable { path: path.to_owned(), source })?;

@@ -1,19 +1,19 @@
-//! Package files installed by dpkg itself, unattended.
+//! Installs package files by running dpkg unattended.
 //!
-//! | Here | Because |
+//! | Setting | Reason |
 //! |---|---|
-//! | `DPKG_FRONTEND_LOCKED` | the lock that keeps others away is ours; dpkg takes the one of its database |
-//! | `noninteractive`, `confold` after `confdef` | nobody is there to answer; what an administrator has written stays |
-//! | no environment but what is here | `DPKG_FORCE`, `DPKG_ROOT` and others would make it another installation |
+//! | `DPKG_FRONTEND_LOCKED` | The caller holds the frontend lock; dpkg takes only the database lock. |
+//! | `noninteractive`, `confdef`, `confold` | Prompts cannot be answered; local configuration changes are kept. |
+//! | empty environment | `DPKG_FORCE`, `DPKG_ROOT` and similar variables would alter the installation. |
 //!
-//! What holds for every package manager, such as a deadline, is in `unattended`.
+//! The `unattended` module has the parts common to all package managers, such as the timeout.
 //!
-//! Installing a version again puts its files back, with one exception: a file that another package has taken over
-//! through `Replaces:` is left alone, without a word. So [`reown`](crate::reown) comes first.
+//! Reinstalling a version restores its files, with one exception: dpkg silently skips a file that another package
+//! has taken over through `Replaces:`. Call [`reown`](crate::reown) first for that reason.
 //!
-//! The hooks of dpkg's configuration run as ever, [`Held::root`] or not, and so does our own guard. Who wants something
-//! older than what is validated has it permitted before. With another root than `/`, dpkg is given `--root`, by
-//! which the guard sees that this system is not meant.
+//! The hooks in dpkg's configuration, including the Steadfast guard, run regardless of [`DpkgLock::root`]. To install
+//! a version older than the validated one, create a permit first. For a root other than `/`, dpkg receives `--root`,
+//! from which the guard recognizes that the running system is not affected.
 
 use crate::lock::{Held, Holder, LockError};
 use crate::unattended::{self, Ran, names};
@@ -22,51 +22,52 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-/// The reasons for which packages are not installed, with the end of dpkg's output.
+/// An error in installing packages, with the last lines of dpkg's output.
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
-    /// There is no dpkg, or no process can be started.
+    /// dpkg is not installed, or its process could not be started.
     #[error("cannot run dpkg: {0}")]
     Start(#[source] io::Error),
-    /// dpkg said no, or a maintainer script failed.
+    /// dpkg refused the installation, or a maintainer script failed.
     #[error(
-        "dpkg could not install {what} ({status}); `dpkg --audit` says what is left to do. It said:\n{said}"
+        "dpkg could not install {what} ({status}); run `dpkg --audit` to list unfinished packages. Output:\n{output}"
     )]
     Failed {
         /// The package files.
         what: String,
-        /// How it ended.
+        /// The exit status.
         status: ExitStatus,
-        /// Its last lines.
-        said: String,
+        /// The last lines of output.
+        output: String,
     },
-    /// It took too long, and was ended with all that it had started.
+    /// The installation timed out, and dpkg and its child processes were stopped.
     #[error(
-        "installing {what} was not done after {} s, and was ended; `dpkg --configure -a` goes on with it. It said:\n{said}",
+        "installation of {what} timed out after {} s and was aborted; run `dpkg --configure -a` to resume it. \
+         Output:\n{output}",
         after.as_secs()
     )]
     TooLong {
         /// The package files.
         what: String,
-        /// How long it had.
+        /// The timeout.
         after: Duration,
-        /// Its last lines.
-        said: String,
+        /// The last lines of output.
+        output: String,
     },
-    /// It was content to do nothing, and would be each time.
+    /// dpkg reported success but skipped a package, and would do so on every retry.
     #[error(
-        "dpkg passed over a package, which its configuration asks for (`skip-same-version` in /etc/dpkg/dpkg.cfg or \
-         dpkg.cfg.d): {said}"
+        "dpkg skipped a package because `skip-same-version` is set in /etc/dpkg/dpkg.cfg or \
+         dpkg.cfg.d. Output: {output}"
     )]
     PassedOver {
-        /// What it said to that.
-        said: String,
+        /// The line in which dpkg reported the skip.
+        output: String,
     },
-    /// Its database cannot be locked again.
+    /// The database lock could not be reacquired.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// The packages are installed, and somebody has begun to change the database without asking for both locks.
-    #[error("{what} was installed, and now {by} has dpkg's database; wait for it")]
+    /// The packages were installed, but then a process that ignores the frontend lock took the database lock.
+    #[error("{what} was installed, but {by} has since locked the dpkg database; wait for that process to finish")]
     Overtaken {
         /// The package files.
         what: String,
@@ -75,24 +76,24 @@ pub enum InstallError {
     },
 }
 
-/// Installs these files, all in one run, so that they may need each other. An older version than what is installed is
-/// as good as any.
+/// Installs the package files in a single dpkg run, so that they can depend on each other. Downgrades are allowed.
 ///
 /// # Errors
-/// [`InstallError`]. Then nothing is known of what is installed: [`interrupted`](crate::lock::interrupted) tells.
-pub fn install(held: &mut Held, packages: &[PathBuf], deadline: Duration) -> Result<(), InstallError> {
+/// After an error, the state of the packages is unknown; check it with
+/// [`unfinished_packages`](crate::lock::unfinished_packages).
+pub fn install(lock: &mut Held, packages: &[PathBuf], timeout: Duration) -> Result<(), InstallError> {
     let what = names(packages);
-    held.lend();
-    let ran = unattended::run(command(held.root(), packages), deadline);
-    let by = held.take_back()?;
-    let Ran { status, said } = ran.map_err(InstallError::Start)?;
+    lock.lend();
+    let outcome = unattended::run(command(lock.root(), packages), timeout);
+    let by = lock.take_back()?;
+    let Ran { status, output } = outcome.map_err(InstallError::Start)?;
     match status {
-        None => Err(InstallError::TooLong { what, after: deadline, said: unattended::last(&said) }),
+        None => Err(InstallError::TooLong { what, after: timeout, output: unattended::last(&output) }),
         Some(status) if !status.success() => {
-            Err(InstallError::Failed { what, status, said: unattended::last(&said) })
+            Err(InstallError::Failed { what, status, output: unattended::last(&output) })
         }
-        Some(_) => match (said.lines().find(|line| line.ends_with("already installed, skipping")), by) {
-            (Some(line), _) => Err(InstallError::PassedOver { said: line.to_owned() }),
+        Some(_) => match (output.lines().find(|line| line.ends_with("already installed, skipping")), by) {
+            (Some(line), _) => Err(InstallError::PassedOver { output: line.to_owned() }),
             (None, Some(by)) => Err(InstallError::Overtaken { what, by }),
             (None, None) => Ok(()),
         },

@@ -1,28 +1,28 @@
-//! Which package a file belongs to, by the databases of package managers; and dpkg put right.
+//! Finds the package that owns a file, reads package files, and restores installed packages.
 //!
-//! * [`Packages`]: whatever there is on this machine.
-//! * Debian's: [`dpkg`], read as it is.
-//! * A package that is not installed yet: [`archive`], read from its file, be it one of Debian ([`deb`]) or of rpm
-//!   ([`rpm_file`]).
-//! * RPM's: [`rpm`], asked by its own program: its database has had three formats, and each changes with it.
+//! * [`Packages`]: queries all package databases on this machine.
+//! * [`dpkg`]: reads the dpkg database directly.
+//! * [`archive`]: reads a package file in Debian ([`deb`]) or RPM ([`rpm_file`]) format.
+//! * [`rpm`]: queries the rpm database by running `rpm`, because the database has had three formats, each of which
+//!   changes with rpm.
 //!
-//! Putting an older or newer file in its place leaves dpkg's database saying something else. So a package that was
-//! validated is kept whole, and comes back whole. In this order:
+//! Replacing a single file with an older or newer one would make dpkg's database inconsistent. A validated package is
+//! therefore saved and restored as a whole, in this order:
 //!
-//! 1. [`repack`], while everything is as it should be: a package file out of an installed package.
-//! 2. [`lock`]: everybody else who installs something waits, or is waited for.
-//! 3. [`reown`]: a file that another package has taken over belongs to its own again. Before 4, which leaves it alone
-//!    otherwise, and says nothing.
-//! 4. [`install`]: dpkg does the rest.
+//! 1. [`repack`] builds a package file from the installed package while that is still intact.
+//! 2. [`lock`] excludes other installers.
+//! 3. [`reown`] returns files that another package has taken over to their original package. It must precede step 4,
+//!    which would otherwise silently skip those files.
+//! 4. [`install`] runs dpkg.
 //!
-//! rpm does not make a package file out of an installed package. What it installs ([`rpm::Rpm::install`]) comes back only
-//! if somebody has kept its file.
+//! rpm cannot build a package file from an installed package. [`rpm::Rpm::install`] can restore a package only if its
+//! original file was kept.
 //!
-//! These five write, and only they do.
+//! These five operations are the only ones that write to the system.
 //!
-//! What it deliberately does not do: it believes no database about what a file *is*. A checksum that a package
-//! manager has noted can be edited together with the file, and says nothing of a file that somebody unpacked
-//! over it; what a file is, its own content says.
+//! By design, the crate does not trust a package database to identify a file. A recorded checksum can be edited
+//! together with the file, and does not identify a file that was unpacked over the original. Only the content
+//! identifies a file.
 
 pub mod archive;
 pub mod deb;
@@ -47,31 +47,31 @@ pub use system::System;
 use std::io;
 use std::path::PathBuf;
 
-/// The errors of reading a package database.
+/// An error in reading a package database.
 #[derive(Debug, thiserror::Error)]
 pub enum DatabaseError {
-    /// A file or folder of it cannot be read.
+    /// A file or directory of the database cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
         /// Path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system error.
         source: io::Error,
     },
-    /// A file of it is not what its package manager writes.
-    #[error("{} is damaged at line {line}: {why}; `dpkg --audit` says what its owner thinks of it", path.display())]
+    /// A file of the database is malformed.
+    #[error("{} is damaged at line {line}: {why}; run `dpkg --audit` to check the database", path.display())]
     Damaged {
         /// Path of the file.
         path: PathBuf,
-        /// Counted from one.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong there.
+        /// Description of the defect.
         why: &'static str,
     },
-    /// Its own program does not say what is in it.
-    #[error("rpm does not answer: {why}; `rpm --rebuilddb` mends its database")]
+    /// An `rpm` query failed or timed out.
+    #[error("rpm query failed ({why}); run `rpm --rebuilddb` to repair the rpm database")]
     Rpm {
-        /// What it says instead.
+        /// The error reported by rpm, or the reason why rpm did not run to completion.
         why: String,
     },
 }

@@ -1,11 +1,11 @@
-//! dpkg's locks, taken as apt does: first `lock-frontend`, which says that somebody decides what is installed, then
-//! `lock`, which says that somebody writes the database.
+//! Takes dpkg's locks in the same order as apt: first `lock-frontend`, held by the program that decides what to
+//! install, then `lock`, held by the process that writes the database.
 //!
-//! They are locks of an open file, not of a process (`F_OFD_SETLK` in fcntl(2)). Those of a process are lost as soon
-//! as any thread of it closes the same file, and the daemon looks at it every other second. The price: who waits for us is
-//! told that "process -1" has the lock.
+//! The locks are open file description locks (`F_OFD_SETLK` in fcntl(2)). A process-associated lock would be lost as
+//! soon as any thread closed the same file, and the daemon checks the lock files every two seconds. The drawback is
+//! that waiting programs report the lock holder as "process -1".
 //!
-//! The kernel gives them back when whoever held them ends, however that is.
+//! The kernel releases the locks when the holder exits for any reason.
 
 use crate::DatabaseError;
 use crate::dpkg::Dpkg;
@@ -17,11 +17,11 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// Both locks of a system. They are given back when it is dropped.
+/// Both dpkg locks of a system. They are released on drop.
 #[derive(Debug)]
 pub struct Held {
     root: PathBuf,
-    /// The database's. dpkg takes it by itself, so it is given back while that runs.
+    /// The database lock. It is released while dpkg runs, because dpkg takes this lock itself.
     database: Option<File>,
     _frontend: File,
 }
@@ -29,76 +29,77 @@ pub struct Held {
 /// The process that holds a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holder {
-    /// Its process; nothing: it is in a container, or ended just now.
+    /// The process ID; `None` if the process is in another container or has just exited.
     pub pid: Option<i32>,
-    /// What it was started as.
+    /// The command line of the process.
     pub command: String,
 }
 
-/// A lock can be neither taken nor found taken.
+/// A lock could not be taken for a reason other than contention.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot lock dpkg's database at {}: {source}", path.display())]
 pub struct LockError {
-    /// Its file.
+    /// Path of the lock file.
     pub path: PathBuf,
-    /// What the system says.
+    /// The operating system error.
     pub source: io::Error,
 }
 
-/// Takes both locks of the system whose root is there, without waiting. Nothing: somebody else has one of them, and
-/// [`holder`] says who.
+/// Tries to take both locks of the system at `root` without blocking. Returns `None` if another process holds one of
+/// them; [`find_holder`] identifies that process.
 ///
 /// # Errors
-/// There is no dpkg on this system, or its files cannot be opened.
+/// Fails if the system has no dpkg database or the lock files cannot be opened.
 pub fn try_take(root: &Path) -> Result<Option<Held>, LockError> {
     let Some(frontend) = take(&frontend(root))? else { return Ok(None) };
     let database = take(&database(root))?;
     Ok(database.map(|file| Held { root: root.to_owned(), database: Some(file), _frontend: frontend }))
 }
 
-/// Who has one of the locks, or rpm's; nothing: nobody, by now.
+/// Returns the process that currently holds a dpkg lock or the rpm lock, if any.
 #[must_use]
 pub fn holder(root: &Path) -> Option<Holder> {
     [frontend(root), database(root)].iter().find_map(|path| holder_of(path)).or_else(|| holder_of_rpm(root))
 }
 
-/// Who is installing something with rpm, be it by dnf or zypper. Its lock is not taken here: rpm would wait for us.
+/// Returns the process that holds the rpm lock, such as rpm, dnf or zypper. This crate never takes that lock, because
+/// the rpm process that it starts would block on it.
 #[must_use]
 pub fn holder_of_rpm(root: &Path) -> Option<Holder> {
-    FOLDERS.iter().find_map(|folder| holder_of(&root.join(folder).join(".rpm.lock")))
+    FOLDERS.iter().find_map(|dir| holder_of(&root.join(dir).join(".rpm.lock")))
 }
 
-/// Packages of which dpkg has left something to be done: half installed, not configured, waiting for triggers. Nothing
-/// should begin on such a system; `dpkg --audit` says more, and `dpkg --configure -a` mends most.
+/// Returns the packages that dpkg left half-installed, unconfigured or awaiting triggers. No installation should
+/// start on such a system. `dpkg --audit` shows details, and `dpkg --configure -a` repairs most cases.
 ///
 /// # Errors
-/// If the database cannot be read.
+/// Fails if the database cannot be read.
 pub fn interrupted(root: &Path) -> Result<Vec<String>, DatabaseError> {
     let packages = Dpkg::read(root)?.map(|dpkg| dpkg.packages().to_vec()).unwrap_or_default();
     Ok(packages.into_iter().filter(|package| !package.whole).map(|package| package.name).collect())
 }
 
 impl Held {
-    /// The root folder of the system.
+    /// Returns the root directory of the locked system.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Leaves the database to a dpkg that is started now. Nobody else begins anything, for the other lock is kept.
+    /// Releases the database lock for a dpkg child process. The frontend lock still excludes other installers.
     pub(crate) fn lend(&mut self) {
         self.database = None;
     }
 
-    /// Takes it back; who has it, if that fails.
+    /// Reacquires the database lock. Returns the holder if another process has taken it.
     pub(crate) fn take_back(&mut self) -> Result<Option<Holder>, LockError> {
         let path = database(&self.root);
         self.database = take(&path)?;
-        let unknown = || Holder { pid: None, command: "somebody".to_owned() };
+        let unknown = || Holder { pid: None, command: "an unknown process".to_owned() };
         Ok(self.database.is_none().then(|| holder_of(&path).unwrap_or_else(unknown)))
     }
 
-    /// Whether the database is ours: it is not, if it could not be taken back.
+    /// Returns whether the database lock is held. It is not if reacquiring it failed.
     pub(crate) fn has_database(&self) -> bool {
         self.database.is_some()
     }
@@ -121,7 +122,7 @@ fn database(root: &Path) -> PathBuf {
     root.join("var/lib/dpkg/lock")
 }
 
-/// All of a file, for writing, as dpkg does.
+/// Describes a write lock on the whole file, as dpkg takes it.
 const fn whole() -> libc::flock {
     libc::flock {
         l_type: libc::F_WRLCK as libc::c_short,
@@ -134,7 +135,7 @@ const fn whole() -> libc::flock {
 
 fn take(path: &Path) -> Result<Option<File>, LockError> {
     let error = |source| LockError { path: path.to_owned(), source };
-    // The permissions are dpkg's.
+    // Use the same file mode as dpkg.
     let open = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o640).open(path);
     let file = open.map_err(error)?;
     match fcntl(&file, FcntlArg::F_OFD_SETLK(&whole())) {
@@ -152,24 +153,24 @@ fn holder_of(path: &Path) -> Option<Holder> {
         return None;
     }
     drop(file);
-    // The lock of an open file names no process: it is whoever has that file open.
+    // An open file description lock has no process ID, so find a process that has the file open.
     let pid = Some(found.l_pid).filter(|pid| *pid > 0).or_else(|| who_has_open(path));
     let command =
-        pid.and_then(command).unwrap_or_else(|| "a process that cannot be seen from here".to_owned());
+        pid.and_then(command).unwrap_or_else(|| "an unidentified process".to_owned());
     Some(Holder { pid, command })
 }
 
 fn who_has_open(path: &Path) -> Option<i32> {
     let path = path.canonicalize().ok()?;
-    let has_it = |pid: &i32| {
+    let has_file_open = |pid: &i32| {
         let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         files.into_iter().any(|file| std::fs::read_link(file.path()).is_ok_and(|to| to == path))
     };
     let all = std::fs::read_dir("/proc").ok()?.flatten();
-    all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(has_it)
+    all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(has_file_open)
 }
 
-/// Its command line, in one line and not too long.
+/// Returns the command line of a process as a single, truncated line.
 fn command(pid: i32) -> Option<String> {
     const MOST: usize = 200;
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
@@ -177,11 +178,11 @@ fn command(pid: i32) -> Option<String> {
     Some(line.trim().chars().take(MOST).collect()).filter(|line: &String| !line.is_empty())
 }
 
-/// Whether somebody else has locked a file, whoever that is: what belongs to no process has no number.
+/// Returns whether a file is write-locked, including by a lock that has no process ID.
 #[must_use]
 pub fn is_locked(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
-    // It is asked for reading, which whoever writes excludes.
+    // Test for a read lock, which conflicts with any write lock.
     let mut found = libc::flock { l_type: libc::F_RDLCK as libc::c_short, ..whole() };
     fcntl(&file, FcntlArg::F_GETLK(&mut found)).is_ok() && found.l_type != libc::F_UNLCK as libc::c_short
 }

@@ -1,10 +1,10 @@
-//! Files that another package has taken over, given back in dpkg's database.
+//! Restores the ownership, in dpkg's database, of files that another package has taken over.
 //!
-//! A package whose control file says `Replaces:` takes a file over: dpkg takes the path out of the other package's
-//! list. From then on the owner cannot even be installed again with that file: dpkg leaves it to whoever took it, and
-//! says nothing. So the lists are put right first, as dpkg would write them if it went the other way round.
+//! A package with `Replaces:` in its control file takes over a file: dpkg removes the path from the original package's
+//! list. Even reinstalling the original package then silently skips that file. The lists are therefore corrected
+//! first, to the state that dpkg would write for a takeover in the opposite direction.
 //!
-//! Diversions are named and left alone: whoever made one (`dpkg-divert`) had a reason that is written nowhere.
+//! Diversions are reported but not changed, because the reason for a diversion (`dpkg-divert`) is not recorded.
 
 use crate::DatabaseError;
 use crate::dpkg::{Dpkg, Package};
@@ -15,49 +15,49 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// Why a file is not given back. Then all lists are as they were, or the path is in none but the right one: it may be
-/// tried again.
+/// An error in restoring file ownership. Each list is then either unchanged or already correct, so the operation can
+/// be retried.
 #[derive(Debug, thiserror::Error)]
 pub enum ReownError {
     /// The database cannot be read.
     #[error(transparent)]
     Database(#[from] DatabaseError),
-    /// Who should have it is not there.
-    #[error("{} cannot belong to {name}, which is not installed; install it first", path.display())]
+    /// The intended owner is not installed.
+    #[error("cannot assign {} to package {name}, which is not installed; install the package first", path.display())]
     NotInstalled {
         /// Path of the file.
         path: PathBuf,
         /// Name of the package.
         name: String,
     },
-    /// The lock is not held any more: another program has taken the database after dpkg had run.
-    #[error("dpkg's database is not locked any more; take the lock again")]
+    /// The lock is no longer held: another program locked the database after dpkg had run.
+    #[error("the lock on the dpkg database was lost; acquire the lock again")]
     NotLocked,
     /// A list cannot be written.
     #[error("cannot write {}: {source}", path.display())]
     Unwritable {
         /// Path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system error.
         source: io::Error,
     },
 }
 
-/// Files of one package that are put elsewhere, because somebody wants another one in their place.
+/// A dpkg diversion: a packaged file is installed at another path so that a different file can take its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diversion {
-    /// Where it belongs.
+    /// The original path.
     pub path: PathBuf,
-    /// Where it is put instead.
+    /// The path to which the file is diverted.
     pub to: PathBuf,
-    /// Which package wanted that; nothing: an administrator.
+    /// The diverting package; `None` for a local diversion made by an administrator.
     pub by: Option<String>,
 }
 
-/// Which of these files are diverted on the system whose root is there. Some always are: `dash` diverts `/bin/sh`.
+/// Returns the diversions of `paths` on the system at `root`. Some always exist: `dash` diverts `/bin/sh`.
 ///
 /// # Errors
-/// If the database cannot be read.
+/// Fails if the database cannot be read.
 pub fn diversions(root: &Path, paths: &BTreeSet<PathBuf>) -> Result<Vec<Diversion>, DatabaseError> {
     let Some(dpkg) = Dpkg::read(root)? else { return Ok(Vec::new()) };
     let of_path = |path: &PathBuf| -> Vec<Diversion> {
@@ -67,19 +67,19 @@ pub fn diversions(root: &Path, paths: &BTreeSet<PathBuf>) -> Result<Vec<Diversio
     Ok(paths.iter().flat_map(of_path).collect())
 }
 
-/// Has each of these files belong to one package (`NAME` or `NAME:ARCHITECTURE`) and to no other. Whoever had one
-/// besides is returned; nobody: all is as it should be.
+/// Makes the given package (`NAME` or `NAME:ARCHITECTURE`) the only owner of each file. Returns the other packages
+/// that owned each file; the result is empty if there were none.
 ///
 /// # Errors
-/// [`ReownError`].
+/// Fails if the lock was lost, a package is not installed, or the database cannot be read or written.
 pub fn reown(
-    held: &Held,
+    lock: &Held,
     files: &BTreeMap<PathBuf, String>,
 ) -> Result<BTreeMap<PathBuf, Vec<String>>, ReownError> {
-    if !held.has_database() {
+    if !lock.has_database() {
         return Err(ReownError::NotLocked);
     }
-    let Some(dpkg) = Dpkg::read(held.root())? else { return Ok(BTreeMap::new()) };
+    let Some(dpkg) = Dpkg::read(lock.root())? else { return Ok(BTreeMap::new()) };
     let owners = dpkg.owners(&files.keys().cloned().collect())?;
     let (mut add, mut remove, mut others) = (Changes::new(), Changes::new(), BTreeMap::new());
     for (path, name) in files {
@@ -88,16 +88,17 @@ pub fn reown(
         // Several architectures of a package share files.
         let (own, foreign): (Vec<&Package>, Vec<_>) =
             owners.get(path).into_iter().flatten().partition(|owner| owner.name == to.name);
-        let there = dpkg.resolved(&path.to_string_lossy());
+        let resolved = dpkg.resolved(&path.to_string_lossy());
         if own.is_empty() {
-            add.entry(to).or_default().insert(there.clone());
+            add.entry(to).or_default().insert(resolved.clone());
         }
         for owner in &foreign {
-            remove.entry(owner).or_default().insert(there.clone());
+            remove.entry(owner).or_default().insert(resolved.clone());
             others.entry(path.clone()).or_insert_with(Vec::new).push(owner.name.clone());
         }
     }
-    // In this order: if the power fails between, a file has two owners and not none, and is found again.
+    // Add before removing: after a power failure in between, a file has two owners instead of none, and the next
+    // run detects that.
     for (package, paths) in &add {
         add_to_list(&dpkg, package, paths)?;
     }
@@ -109,11 +110,11 @@ pub fn reown(
 
 /// Adds paths to the list of a package's files.
 fn add_to_list(dpkg: &Dpkg, package: &Package, paths: &BTreeSet<String>) -> Result<(), ReownError> {
-    let brought = lines(&dpkg.info(package, "md5sums"))?;
+    let checksums = lines(&dpkg.info(package, "md5sums"))?;
     let mut list = lines(&dpkg.info(package, "list"))?;
     for path in paths {
-        // As the package has it, which may be by another name of its folder.
-        let listed = brought.iter().filter_map(|line| summed(line));
+        // Use the package's own form of the path, which may go through a root symlink.
+        let listed = checksums.iter().filter_map(|line| summed(line));
         let listed = listed.into_iter().find(|listed| dpkg.there(listed, package) == *path);
         list.push(listed.unwrap_or_else(|| path.clone()));
     }
@@ -124,26 +125,26 @@ fn add_to_list(dpkg: &Dpkg, package: &Package, paths: &BTreeSet<String>) -> Resu
 fn remove_from_lists(dpkg: &Dpkg, package: &Package, paths: &BTreeSet<String>) -> Result<(), ReownError> {
     let is_kept = |listed: &str| !paths.contains(&dpkg.there(listed, package));
     let (sums, list) = (dpkg.info(package, "md5sums"), dpkg.info(package, "list"));
-    let mut noted = lines(&sums)?;
-    let before = noted.len();
-    noted.retain(|line| summed(line).is_none_or(|listed| is_kept(&listed)));
-    if noted.len() < before {
-        write(&sums, &noted)?;
+    let mut checksums = lines(&sums)?;
+    let before = checksums.len();
+    checksums.retain(|line| summed(line).is_none_or(|listed| is_kept(&listed)));
+    if checksums.len() < before {
+        write(&sums, &checksums)?;
     }
     let mut listed = lines(&list)?;
     listed.retain(|line| is_kept(line));
     write(&list, &listed)
 }
 
-/// Paths that a package gets or loses.
+/// The paths to add to or remove from each package.
 type Changes<'a> = BTreeMap<&'a Package, BTreeSet<String>>;
 
-/// The path in a line of `md5sums`, as lists have it.
+/// Extracts the path from a line of `md5sums`, in the absolute form used by file lists.
 fn summed(line: &str) -> Option<String> {
     line.split_once("  ").map(|(_, path)| format!("/{path}"))
 }
 
-/// None, where there is no such file: not every package has checksums.
+/// Reads the lines of a file. A missing file counts as empty, because not every package has checksums.
 fn lines(path: &Path) -> Result<Vec<String>, ReownError> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(text.lines().map(str::to_owned).collect()),
@@ -152,22 +153,22 @@ fn lines(path: &Path) -> Result<Vec<String>, ReownError> {
     }
 }
 
-/// Replaces a file of dpkg's as a whole, readable by everybody as all of them are. It keeps its time: that says when the
-/// package was unpacked.
+/// Atomically replaces a dpkg database file, world-readable like all of them. Preserves the modification time, which
+/// records when the package was unpacked.
 fn write(path: &Path, lines: &[String]) -> Result<(), ReownError> {
     let unwritable = |source| ReownError::Unwritable { path: path.to_owned(), source };
-    // dpkg calls it so too, and passes over one that was left behind.
-    let fresh = PathBuf::from(format!("{}-new", path.display()));
+    // dpkg uses the same suffix for temporary files and ignores leftovers.
+    let temp_path = PathBuf::from(format!("{}-new", path.display()));
     let written = || {
         let time = path.metadata()?.modified()?;
         let text: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
-        let mut file = File::create(&fresh)?;
+        let mut file = File::create(&temp_path)?;
         file.write_all(text.as_bytes())?;
         file.set_permissions(Permissions::from_mode(0o644))?;
         file.set_modified(time)?;
         file.sync_all()?;
-        std::fs::rename(&fresh, path)?;
-        path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        std::fs::rename(&temp_path, path)?;
+        path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     };
     written().map_err(unwritable)
 }

@@ -1,18 +1,19 @@
-//! A package file out of an installed package, as it is now: for the day when it has to come back and no archive has it
-//! any more.
+//! Builds a package file from an installed package, so that the package can be restored even if no repository offers
+//! that version any longer.
 //!
-//! | In it | From |
+//! | Content | Source |
 //! |---|---|
-//! | `control` | dpkg's `status`, without what it notes for itself |
-//! | maintainer scripts, triggers, `conffiles`, `md5sums`, … | dpkg's `info` |
-//! | files, folders, links | the disk, with owners and permissions, from where diversions have put them |
+//! | `control` | dpkg's `status`, without the fields that describe the installation |
+//! | maintainer scripts, triggers, `conffiles`, `md5sums`, … | dpkg's `info` directory |
+//! | files, directories, links | the disk, with owners and permissions, following diversions |
 //!
-//! What dpkg has a checksum of must still have it: a package that is broken is not kept as one that was validated. Nothing
-//! is compressed, because it stays on this machine, and every file is read once, into no memory.
+//! Every file with a recorded checksum must still match it, so that a damaged package is never saved as validated.
+//! The package is not compressed, because it stays on this machine. Each file is streamed once, without buffering it.
 //!
-//! **A configuration file that somebody has changed is left out.** dpkg would take the change for what the package
-//! brings, and write over it at the next upgrade without a question. So it stays on disk as it is, and dpkg remembers
-//! the original; only `dpkg -S` does not know it until then. A removed one stays removed.
+//! **Modified configuration files are omitted.** Otherwise dpkg would treat the modified file as the package's
+//! version and overwrite it without prompting at the next upgrade. The file stays on disk unchanged and dpkg keeps the
+//! original checksum; the only effect is that `dpkg -S` does not find the file until then. A deleted configuration
+//! file stays deleted.
 
 mod archive;
 
@@ -28,11 +29,11 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// Fields of `status` that are not the package's, but of its installation.
+/// Fields of `status` that describe the installation instead of the package.
 const OF_THE_INSTALLATION: [&str; 5] =
     ["Status", "Conffiles", "Config-Version", "Triggers-Pending", "Triggers-Awaited"];
 
-/// What may be missing: what small systems leave out (`path-exclude` of dpkg), and what is gone after a restart.
+/// Directories whose files may be missing: minimal systems omit them (dpkg's `path-exclude`), or a reboot clears them.
 const MAY_BE_MISSING: [&str; 11] = [
     "/usr/share/doc/",
     "/usr/share/man/",
@@ -47,51 +48,51 @@ const MAY_BE_MISSING: [&str; 11] = [
     "/tmp/",
 ];
 
-/// One at a time: two that pack the same write to the same place.
+/// Serializes repacking, because two threads that repack the same package would write to the same path.
 static PACKING: Mutex<()> = Mutex::new(());
 
-/// The package file that was made.
+/// A package file built by [`repack`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Repacked {
     /// The package's name.
     pub name: String,
-    /// Its version.
+    /// The package's version.
     pub version: String,
     /// `amd64`, `all`, …
     pub architecture: String,
-    /// Where it is: [`file_name`] in the folder that was asked for.
+    /// Path of the package file: [`file_name`] in the requested directory.
     pub file: PathBuf,
 }
 
-/// The reasons for which no package file was made.
+/// An error in building a package file.
 #[derive(Debug, thiserror::Error)]
 pub enum RepackError {
     /// The database cannot be read.
     #[error(transparent)]
     Database(#[from] DatabaseError),
-    /// It has no such package.
-    #[error("there is no package {name} on this system; `dpkg -l` has those that are")]
+    /// The package is not installed.
+    #[error("package {name} is not installed on this system; run `dpkg -l` to list the installed packages")]
     NotInstalled {
         /// Name of the package.
         name: String,
     },
-    /// It is there for several architectures.
-    #[error("there are several of {name}; say which: {}", all.join(", "))]
+    /// The package is installed for several architectures.
+    #[error("package {name} is installed for several architectures; specify one of {}", all.join(", "))]
     Several {
         /// Name of the package.
         name: String,
-        /// What may be said instead.
+        /// The architecture-qualified names.
         all: Vec<String>,
     },
-    /// It is half installed, or not configured.
-    #[error("{name} is not installed in full; `dpkg --audit` says what is left to do")]
+    /// The package is half-installed or not configured.
+    #[error("package {name} is not fully installed; run `dpkg --audit` for details")]
     NotWhole {
         /// Name of the package.
         name: String,
     },
-    /// A file of it is another one than it brought, or none.
+    /// A file of the package is modified or missing.
     #[error(
-        "{} {why}, and a broken package is not kept; install {name} {version} again, from an archive",
+        "cannot save package {name} because {} {why}; reinstall {name} {version} from a repository",
         path.display()
     )]
     Broken {
@@ -101,7 +102,7 @@ pub enum RepackError {
         version: String,
         /// Path of the file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// Description of the defect.
         why: &'static str,
     },
     /// A file cannot be read.
@@ -109,7 +110,7 @@ pub enum RepackError {
     Unreadable {
         /// Path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system error.
         source: io::Error,
     },
     /// The package file cannot be written.
@@ -117,30 +118,30 @@ pub enum RepackError {
     Unwritable {
         /// Path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system error.
         source: io::Error,
     },
 }
 
-/// Makes a package file in a folder, out of the package of this name (or `NAME:ARCHITECTURE`) on the system whose root
-/// is there. After a power cut it is there as a whole or not at all.
+/// Builds a package file in the directory `into` from the package `name` (or `NAME:ARCHITECTURE`) installed on the
+/// system at `root`. The file appears atomically, even across a power failure.
 ///
 /// # Errors
-/// [`RepackError`]. Then there is none, or the former one.
+/// After a [`RepackError`], the destination has no package file or still has the previous one.
 pub fn repack(root: &Path, name: &str, into: &Path) -> Result<Repacked, RepackError> {
     let _packing = PACKING.lock().unwrap_or_else(PoisonError::into_inner);
-    let none = || RepackError::NotInstalled { name: name.to_owned() };
-    let dpkg = Dpkg::read(root)?.ok_or_else(none)?;
+    let not_installed = || RepackError::NotInstalled { name: name.to_owned() };
+    let dpkg = Dpkg::read(root)?.ok_or_else(not_installed)?;
     let package = match dpkg.named(name).collect::<Vec<_>>()[..] {
-        [] => return Err(none()),
+        [] => return Err(not_installed()),
         [package] if package.whole => package,
         [_] => return Err(RepackError::NotWhole { name: name.to_owned() }),
         ref several => {
-            let all = several.iter().map(|it| format!("{}:{}", it.name, it.architecture)).collect();
+            let all = several.iter().map(|package| format!("{}:{}", package.name, package.architecture)).collect();
             return Err(RepackError::Several { name: name.to_owned(), all });
         }
     };
-    let stanza = dpkg.stanza(package)?.ok_or_else(none)?;
+    let stanza = dpkg.stanza(package)?.ok_or_else(not_installed)?;
     let (name, version) = (package.name.clone(), package.version.clone());
     let kept = PackageVersion { name, version, scheme: PackageScheme::Dpkg };
     let file = into.join(file_name(&kept, &package.architecture));
@@ -151,14 +152,14 @@ pub fn repack(root: &Path, name: &str, into: &Path) -> Result<Repacked, RepackEr
     Ok(Repacked { name, version, architecture, file })
 }
 
-/// The control file of a package, made of its stanza in `status`.
+/// Builds the control file of a package from its stanza in `status`.
 fn control(stanza: &str) -> String {
     let mut out = String::new();
     let mut is_kept = true;
     for line in stanza.lines() {
         if !line.starts_with([' ', '\t']) {
             let field = line.split(':').next().unwrap_or_default();
-            is_kept = !OF_THE_INSTALLATION.iter().any(|it| it.eq_ignore_ascii_case(field));
+            is_kept = !OF_THE_INSTALLATION.iter().any(|name| name.eq_ignore_ascii_case(field));
         }
         if is_kept {
             out.extend([line, "\n"]);
@@ -167,14 +168,14 @@ fn control(stanza: &str) -> String {
     out
 }
 
-/// What dpkg has kept of the package's own control files; the list is dpkg's own. Their kinds have no dot, and names
-/// of packages may: `python3.11.list` is none of `python3`.
+/// Returns the package's control files in `info/`, except the file list, which dpkg generates. Their extensions have
+/// no dot, but package names can: `python3.11.list` does not belong to `python3`.
 fn noted(dpkg: &Dpkg, package: &Package) -> Result<Vec<(String, PathBuf)>, RepackError> {
     let list = dpkg.info(package, "list");
-    let folder = list.parent().unwrap_or(&list);
-    let unreadable = |source| RepackError::Unreadable { path: folder.to_owned(), source };
+    let dir = list.parent().unwrap_or(&list);
+    let unreadable = |source| RepackError::Unreadable { path: dir.to_owned(), source };
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).map_err(unreadable)? {
+    for entry in std::fs::read_dir(dir).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         let kind = path.extension().and_then(OsStr::to_str).filter(|kind| *kind != "list");
         if let Some(kind) = kind.filter(|_| path.file_stem() == list.file_stem()) {
@@ -185,15 +186,15 @@ fn noted(dpkg: &Dpkg, package: &Package) -> Result<Vec<(String, PathBuf)>, Repac
     Ok(found)
 }
 
-/// The files of a package, by dpkg's word.
+/// The files of a package according to dpkg's database.
 struct Files<'a> {
     dpkg: &'a Dpkg,
     package: &'a Package,
-    /// In the order in which they were unpacked: folders first.
+    /// The file list in unpack order, with directories before their contents.
     list: Vec<u8>,
     /// Checksums, by path.
     sums: HashMap<Vec<u8>, String>,
-    /// Those of configuration files: what the package brought, or a word where that is not known.
+    /// Original checksums of the configuration files, or a placeholder word if the checksum is unknown.
     configuration: HashMap<Vec<u8>, String>,
 }
 
@@ -201,67 +202,67 @@ impl<'a> Files<'a> {
     fn read(dpkg: &'a Dpkg, package: &'a Package, stanza: &str) -> Result<Self, RepackError> {
         let path = dpkg.info(package, "list");
         let list = std::fs::read(&path).map_err(|source| RepackError::Unreadable { path, source })?;
-        // There are packages without.
+        // Some packages have no `md5sums`.
         let sums = std::fs::read(dpkg.info(package, "md5sums")).unwrap_or_default();
-        let of_line = |line: &[u8]| {
+        let parse_line = |line: &[u8]| {
             let (sum, path) = line.split_at_checked(32)?;
             let path = [b"/", path.strip_prefix(b"  ")?].concat();
             Some((path, String::from_utf8_lossy(sum).into_owned()))
         };
-        let sums = sums.split(|byte| *byte == b'\n').filter_map(of_line).collect();
+        let sums = sums.split(|byte| *byte == b'\n').filter_map(parse_line).collect();
         Ok(Self { dpkg, package, list, sums, configuration: configuration(stanza) })
     }
 
     fn pack(&self, root: &Path, archive: &mut Archive) -> Result<(), RepackError> {
         let lines = || self.list.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"/"));
-        // What has something below it was a folder, though it may be a link to one by now, as `/lib` is.
-        let folders: HashSet<&[u8]> = lines().filter_map(parent).collect();
+        // A path with children was a directory in the package, even if it is now a symlink like `/lib`.
+        let dirs: HashSet<&[u8]> = lines().filter_map(parent).collect();
         for listed in lines() {
-            let there = self.there(root, listed);
+            let disk_path = self.there(root, listed);
             let path = Path::new(OsStr::from_bytes(listed));
-            let is_folder = folders.contains(listed) || listed == b"/.";
-            let found = if is_folder { there.metadata() } else { there.symlink_metadata() };
-            let found = match found {
-                Ok(found) => found,
+            let is_dir = dirs.contains(listed) || listed == b"/.";
+            let metadata = if is_dir { disk_path.metadata() } else { disk_path.symlink_metadata() };
+            let metadata = match metadata {
+                Ok(metadata) => metadata,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     if self.may_be_missing(listed) {
                         continue;
                     }
-                    return Err(self.broken(there, "is missing"));
+                    return Err(self.broken(disk_path, "is missing"));
                 }
-                Err(source) => return Err(RepackError::Unreadable { path: there, source }),
+                Err(source) => return Err(RepackError::Unreadable { path: disk_path, source }),
             };
-            if found.is_dir() {
-                archive.folder(path, &found)?;
+            if metadata.is_dir() {
+                archive.folder(path, &metadata)?;
                 continue;
             }
             let configuration = self.configuration.get(listed);
-            if configuration.is_some_and(|sum| !archive::has_sum(&there, sum)) {
+            if configuration.is_some_and(|sum| !archive::has_sum(&disk_path, sum)) {
                 continue;
             }
             let sum = configuration.or_else(|| self.sums.get(listed));
-            if found.is_symlink() && sum.is_none() {
-                archive.link(path, &there, &found)?;
-            } else if !found.is_file() {
-                return Err(self.broken(there, "is no file any more"));
-            } else if !archive.file(path, &there, &found, sum.map(String::as_str))? {
-                return Err(self.broken(there, "is not what its package brought"));
+            if metadata.is_symlink() && sum.is_none() {
+                archive.link(path, &disk_path, &metadata)?;
+            } else if !metadata.is_file() {
+                return Err(self.broken(disk_path, "is no longer a regular file"));
+            } else if !archive.file(path, &disk_path, &metadata, sum.map(String::as_str))? {
+                return Err(self.broken(disk_path, "does not match its recorded checksum"));
             }
         }
         Ok(())
     }
 
-    /// Where it is.
+    /// Returns the location of a listed file on disk.
     fn there(&self, root: &Path, listed: &[u8]) -> PathBuf {
-        // dpkg's diversions are texts here; what is none is not diverted.
-        let put = std::str::from_utf8(listed).map(|text| self.dpkg.put(text, self.package));
-        let put = put.map_or_else(|_| listed.to_owned(), String::into_bytes);
-        root.join(OsStr::from_bytes(put.strip_prefix(b"/").unwrap_or(&put)))
+        // Diversions are held as strings, so a path that is not UTF-8 is treated as not diverted.
+        let diverted = std::str::from_utf8(listed).map(|text| self.dpkg.put(text, self.package));
+        let diverted = diverted.map_or_else(|_| listed.to_owned(), String::into_bytes);
+        root.join(OsStr::from_bytes(diverted.strip_prefix(b"/").unwrap_or(&diverted)))
     }
 
     fn may_be_missing(&self, listed: &[u8]) -> bool {
         self.configuration.contains_key(listed)
-            || MAY_BE_MISSING.iter().any(|folder| listed.starts_with(folder.as_bytes()))
+            || MAY_BE_MISSING.iter().any(|dir| listed.starts_with(dir.as_bytes()))
     }
 
     fn broken(&self, path: PathBuf, why: &'static str) -> RepackError {
@@ -275,16 +276,17 @@ fn parent(path: &[u8]) -> Option<&[u8]> {
     Some(&path[..end]).filter(|parent| !parent.is_empty())
 }
 
-/// `Conffiles` of `status`: lines of a path, its checksum, and perhaps a word more: it is none of this version.
+/// Parses the `Conffiles` field of `status`. Each line has a path, a checksum, and optionally a flag which means that
+/// the file is not part of this version.
 fn configuration(stanza: &str) -> HashMap<Vec<u8>, String> {
     let lines = stanza.lines().skip_while(|line| !line.starts_with("Conffiles:")).skip(1);
-    let of_line = |line: &str| {
+    let parse_line = |line: &str| {
         let line = line.trim();
         let plain = line.trim_end_matches(" remove-on-upgrade").trim_end_matches(" obsolete");
         let (path, sum) = plain.rsplit_once(' ')?;
-        // A word is no checksum of any file, so that one is left out.
+        // The placeholder never matches a checksum, so the file is omitted from the package.
         let sum = if plain == line { sum } else { "obsolete" };
         Some((path.as_bytes().to_vec(), sum.to_owned()))
     };
-    lines.take_while(|line| line.starts_with(' ')).filter_map(of_line).collect()
+    lines.take_while(|line| line.starts_with(' ')).filter_map(parse_line).collect()
 }

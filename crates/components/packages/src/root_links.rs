@@ -1,27 +1,27 @@
-//! The links of the root folder that lead to another folder of the same system, as in `/lib` to `/usr/lib`: packages
-//! use both names of a file.
+//! Symlinks in the root directory that point to another directory of the same system, such as `/lib` to `/usr/lib`.
+//! Packages use both forms of a path.
 
 use std::path::{Path, PathBuf};
 
-/// Those of one system.
+/// The root symlinks of one system.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RootLinks(Vec<(String, String)>);
 
 impl RootLinks {
-    /// Of the system whose root is there.
+    /// Reads the root symlinks of the system at `root`.
     #[must_use]
     pub fn read(root: &Path) -> Self {
         let entries = std::fs::read_dir(root).into_iter().flatten().flatten();
-        let of = |entry: std::fs::DirEntry| {
+        let read_link = |entry: std::fs::DirEntry| {
             let to = std::fs::read_link(entry.path()).ok()?;
             let (from, to) = (entry.file_name().into_string().ok()?, to.to_str()?.to_owned());
             let is_plain = !to.split('/').any(|part| part == "..");
             is_plain.then(|| (format!("/{from}"), format!("/{}", to.trim_matches('/'))))
         };
-        Self(entries.filter_map(of).collect())
+        Self(entries.filter_map(read_link).collect())
     }
 
-    /// A path after them.
+    /// Resolves the first component of `path` if it is a root symlink.
     #[must_use]
     pub fn resolved(&self, path: &Path) -> PathBuf {
         path.to_str().map_or_else(|| path.to_owned(), |text| PathBuf::from(self.resolved_text(text)))

@@ -1,8 +1,8 @@
-//! The database of rpm, asked by `rpm` itself: Berkeley DB, ndb and SQLite were its formats within ten years.
+//! Queries the rpm database by running `rpm`, because the format changed from Berkeley DB to ndb and SQLite within ten
+//! years.
 //!
-//! It is asked about some files at a time, under a deadline, and told to touch nothing: `--query` takes no lock
-//! that an installation waits for. What it prints is asked for in a form of our own. What it is told to change is in
-//! `install`.
+//! Queries are batched, have a timeout, and use a custom output format. They are read-only: `--query` takes no lock
+//! that would block an installation. The `install` module has the operations that modify the system.
 
 mod install;
 
@@ -15,36 +15,36 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
-/// A query of some hundred files takes 20 to 100 ms; one that takes longer than this hangs.
+/// A query for a few hundred files takes 20 to 100 ms. A query that exceeds this timeout is considered hung.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// So many files at once: an argument list may have 2 MiB, and a path 4 KiB.
+/// Maximum number of paths per query. The argument list is limited to 2 MiB, and a path to 4 KiB.
 const FILES_AT_ONCE: usize = 256;
 
-/// What an answer may have. The richest packages list 100,000 files.
+/// Maximum size of a query's output, in bytes. The largest packages list 100,000 files.
 const ANSWER_MAX: u64 = 32 << 20;
 
-/// One line for each file, in the order of the question.
+/// Prints the package name and version, one line per queried file, in query order.
 const FORM: &str = "%{NAME}\\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\\n";
 
-/// One line for each file of a package: what it is to it, and where it is.
+/// Prints the flags and path of each file of a package, one per line.
 const FILES_FORM: &str = "[%{FILEFLAGS}\\t%{FILENAMES}\\n]";
 
-/// One line for each name that a package provides.
+/// Prints each capability that a package provides, one per line.
 const PROVIDES_FORM: &str = "[%{PROVIDENAME}\\n]";
 
-/// Flags of a file (`rpmfiles.h`): an administrator may change it; it belongs to a package which does not bring it, such
-/// as a log.
+/// File flags (`rpmfiles.h`): a configuration file, and a ghost file, which the package owns but does not contain
+/// (such as a log).
 pub(crate) const CONFIGURATION: u64 = 1;
 pub(crate) const GHOST: u64 = 1 << 6;
 
-/// Where the database is: today's place, and the one before.
+/// The database directories: the current location, then the legacy one.
 pub(crate) const FOLDERS: [&str; 2] = ["usr/lib/sysimage/rpm", "var/lib/rpm"];
 
-/// Its files, by format.
+/// The database files of all formats.
 const FILES: [&str; 4] = ["rpmdb.sqlite", "rpmdb.sqlite-wal", "Packages.db", "Packages"];
 
-/// A machine's.
+/// The rpm database of a system.
 #[derive(Debug)]
 pub struct Rpm {
     root: PathBuf,
@@ -53,11 +53,11 @@ pub struct Rpm {
 }
 
 impl Rpm {
-    /// The rpm database of the system with this root; nothing, if it has none.
+    /// Locates the rpm database of the system at `root`. Returns `None` if the system has none.
     #[must_use]
     pub fn find(root: &Path) -> Option<Self> {
-        let folder = FOLDERS.into_iter().find(|folder| stamp(root, folder).is_some())?;
-        Some(Self { root: root.to_owned(), folder, stamp: stamp(root, folder) })
+        let dir = FOLDERS.into_iter().find(|dir| stamp(root, dir).is_some())?;
+        Some(Self { root: root.to_owned(), folder: dir, stamp: stamp(root, dir) })
     }
 
     pub(crate) fn stamp(&self) -> Option<SystemTime> {
@@ -68,35 +68,35 @@ impl Rpm {
         stamp(&self.root, self.folder)
     }
 
-    /// The packages of these files.
+    /// Returns the owning package of each path. Unowned paths are omitted.
     ///
     /// # Errors
-    /// [`DatabaseError::Rpm`]: it does not answer.
+    /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn owners(
         &self,
         paths: &BTreeSet<PathBuf>,
     ) -> Result<BTreeMap<PathBuf, PackageVersion>, DatabaseError> {
-        // A path with a line feed could not be told from two, and rpm knows none that is no text.
+        // A path with a newline would be ambiguous in the output, and rpm has no paths that are not text.
         let is_plain = |path: &&PathBuf| path.to_str().is_some_and(|text| !text.contains('\n'));
         let plain: Vec<&PathBuf> = paths.iter().filter(is_plain).collect();
         let mut owners = BTreeMap::new();
-        for some in plain.chunks(FILES_AT_ONCE) {
+        for batch in plain.chunks(FILES_AT_ONCE) {
             let mut command = self.query();
-            command.args(["--file", "--queryformat", FORM, "--"]).args(some);
-            let answer = ask(command)?;
-            // What belongs to nobody is said in a sentence, on a line of its own. A file of several packages has
-            // a line for each, and then lines cannot be told apart: such files are asked for alone.
-            let lines: Vec<&str> = answer.lines().collect();
-            if lines.len() == some.len() {
+            command.args(["--file", "--queryformat", FORM, "--"]).args(batch);
+            let output = ask(command)?;
+            // An unowned file produces one line with a message. A file with several owners produces one line per
+            // owner, so lines can no longer be matched to paths; in that case, query each path separately.
+            let lines: Vec<&str> = output.lines().collect();
+            if lines.len() == batch.len() {
                 let read =
-                    some.iter().zip(lines).filter_map(|(path, line)| Some(((*path).clone(), package(line)?)));
+                    batch.iter().zip(lines).filter_map(|(path, line)| Some(((*path).clone(), package(line)?)));
                 owners.extend(read);
-            } else if let [path] = some {
+            } else if let [path] = batch {
                 owners.extend(
-                    lines.into_iter().filter_map(package).next_back().map(|it| ((*path).clone(), it)),
+                    lines.into_iter().filter_map(package).next_back().map(|owner| ((*path).clone(), owner)),
                 );
             } else {
-                for path in some {
+                for path in batch {
                     owners.append(&mut self.owners(&BTreeSet::from([(*path).clone()]))?);
                 }
             }
@@ -104,13 +104,14 @@ impl Rpm {
         Ok(owners)
     }
 
-    /// Which of these packages are installed. Nothing, if it does not answer: then nobody is newer.
+    /// Returns the installed version of each named package. If the query fails, the result is empty, so no package
+    /// counts as newer.
     #[must_use]
     pub fn installed(&self, names: &BTreeSet<&str>) -> BTreeMap<String, PackageVersion> {
-        self.installed_versions(names).into_iter().map(|it| (it.name.clone(), it)).collect()
+        self.installed_versions(names).into_iter().map(|package| (package.name.clone(), package)).collect()
     }
 
-    /// The same, with all versions of packages that are installed side by side.
+    /// Like [`Self::installed`], but returns all versions of packages that are installed side by side.
     #[must_use]
     pub fn installed_versions(&self, names: &BTreeSet<&str>) -> Vec<PackageVersion> {
         let plain: Vec<&&str> = names.iter().filter(|name| !name.starts_with('-')).collect();
@@ -122,8 +123,8 @@ impl Rpm {
         ask(command).unwrap_or_default().lines().filter_map(package).collect()
     }
 
-    /// Whether this package file is installed beside other versions of itself, as kernels and their modules are. The names
-    /// that it provides say so, to dnf and zypper as well.
+    /// Returns whether a package file is installed alongside its other versions, as kernels and their modules are.
+    /// Like dnf and zypper, determines this from the capabilities that the package provides.
     #[must_use]
     pub fn is_side_by_side(&self, file: &Path) -> bool {
         let mut command = self.query();
@@ -131,43 +132,43 @@ impl Rpm {
         ask(command).is_ok_and(|provides| provides.lines().any(means_side_by_side))
     }
 
-    /// What an installed package has brought, folders among it. What it only calls its own (`%ghost`) is not.
+    /// Returns the files and directories of an installed package, excluding `%ghost` files.
     ///
     /// # Errors
-    /// [`DatabaseError::Rpm`]: it does not answer.
+    /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn files(&self, package: &str) -> Result<BTreeSet<PathBuf>, DatabaseError> {
         self.flagged(package, |flags| flags & GHOST == 0)
     }
 
-    /// The configuration files of an installed package.
+    /// Returns the configuration files of an installed package.
     ///
     /// # Errors
-    /// [`DatabaseError::Rpm`]: it does not answer.
+    /// Returns [`DatabaseError::Rpm`] if the query fails.
     pub fn configuration(&self, package: &str) -> Result<BTreeSet<PathBuf>, DatabaseError> {
         self.flagged(package, |flags| flags & CONFIGURATION != 0)
     }
 
-    fn flagged(&self, package: &str, is_meant: fn(u64) -> bool) -> Result<BTreeSet<PathBuf>, DatabaseError> {
+    fn flagged(&self, package: &str, is_selected: fn(u64) -> bool) -> Result<BTreeSet<PathBuf>, DatabaseError> {
         let mut command = self.query();
         command.args(["--queryformat", FILES_FORM, "--", package]);
-        let of_line = |line: &str| {
+        let parse_line = |line: &str| {
             let (flags, path) = line.split_once('\t')?;
-            is_meant(flags.parse().ok()?).then(|| PathBuf::from(path))
+            is_selected(flags.parse().ok()?).then(|| PathBuf::from(path))
         };
-        Ok(ask(command)?.lines().filter_map(of_line).filter(|path| path.is_absolute()).collect())
+        Ok(ask(command)?.lines().filter_map(parse_line).filter(|path| path.is_absolute()).collect())
     }
 
     fn query(&self) -> Command {
         let mut command = Command::new("rpm");
-        // Named, because not every distribution's `rpm` looks there by itself.
-        let folder = format!("/{}", self.folder);
-        command.arg("--root").arg(&self.root).args(["--dbpath", &folder, "--noplugins", "--query"]);
+        // Pass the database path explicitly, because the default differs between distributions.
+        let dir = format!("/{}", self.folder);
+        command.arg("--root").arg(&self.root).args(["--dbpath", &dir, "--noplugins", "--query"]);
         command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("LC_ALL", "C");
         command
     }
 }
 
-/// A line of the form; a sentence is none.
+/// Parses a line in [`PACKAGE_FORMAT`]. Returns `None` for a message line.
 fn package(line: &str) -> Option<PackageVersion> {
     let (name, version) = line.split_once('\t')?;
     (!name.is_empty() && !version.contains('\t')).then(|| PackageVersion {
@@ -177,18 +178,18 @@ fn package(line: &str) -> Option<PackageVersion> {
     })
 }
 
-/// Whether a package that provides this has several versions installed at once.
+/// Returns whether this capability marks a package of which several versions can be installed at once.
 fn means_side_by_side(provided: &str) -> bool {
     let marks = ["installonlypkg(", "multiversion("];
     matches!(provided, "kernel" | "kernel-PAE") || marks.iter().any(|mark| provided.starts_with(mark))
 }
 
-fn stamp(root: &Path, folder: &str) -> Option<SystemTime> {
-    let files = FILES.map(|file| root.join(folder).join(file)).into_iter();
+fn stamp(root: &Path, dir: &str) -> Option<SystemTime> {
+    let files = FILES.map(|file| root.join(dir).join(file)).into_iter();
     files.filter_map(|file| std::fs::metadata(file).and_then(|found| found.modified()).ok()).max()
 }
 
-/// What a query prints. That a file belongs to nobody makes its exit code 1, so the code says nothing.
+/// Runs a query and returns its output. The exit code alone is not an error, because an unowned file also yields 1.
 fn ask(mut command: Command) -> Result<String, DatabaseError> {
     let failed = |why: String| DatabaseError::Rpm { why };
     let spawned = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
@@ -219,7 +220,7 @@ fn ask(mut command: Command) -> Result<String, DatabaseError> {
         String::from_utf8_lossy(&thread.join().unwrap_or_default()).into_owned()
     };
     let (out, err) = (text(out), text(err));
-    let Some(status) = status else { return Err(failed(format!("it took longer than {LIMIT:?}"))) };
+    let Some(status) = status else { return Err(failed(format!("timed out after {} s", LIMIT.as_secs()))) };
     let broken = err.lines().find(|line| line.starts_with("error: ") && !line.contains("No such file"));
     match broken {
         Some(line) if !status.success() => Err(failed(line.trim_start_matches("error: ").to_owned())),
@@ -229,16 +230,16 @@ fn ask(mut command: Command) -> Result<String, DatabaseError> {
 
 #[cfg(test)]
 mod tests {
-    //! With a database that rpm makes: a package is built and installed below a folder.
+    //! Tests against a real rpm database: packages are built and installed under a temporary root.
 
     use super::*;
 
     fn rpm_is_there() -> bool {
-        let there = Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_ok();
-        if !there {
+        let is_installed = Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_ok();
+        if !is_installed {
             eprintln!("SKIPPED: rpm is not installed");
         }
-        there
+        is_installed
     }
 
     fn rpm(root: &Path) -> Command {
@@ -252,20 +253,20 @@ mod tests {
         assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// A package of one file, which says its version.
-    fn built(folder: &Path, version: &str, more: &str) -> PathBuf {
-        let spec = folder.join("helper.spec");
+    /// Builds a package with one file, which contains the version.
+    fn built(dir: &Path, version: &str, more: &str) -> PathBuf {
+        let spec = dir.join("helper.spec");
         let text = format!(
             "Name: helper\nEpoch: 2\nVersion: {version}\nRelease: 1\nSummary: x\nLicense: x\nBuildArch: noarch\n\
              %define folder /opt/helper\n{more}%description\nx\n%install\nmkdir -p %{{buildroot}}%{{folder}}\necho \
              {version} > %{{buildroot}}%{{folder}}/lib\n%files\n%{{folder}}/lib\n%ghost %{{folder}}/log\n"
         );
         std::fs::write(&spec, text).unwrap();
-        let top = format!("_topdir {}", folder.display());
+        let top = format!("_topdir {}", dir.display());
         run(Command::new("rpmbuild").args(["--quiet", "-bb", "--define", &top]).arg(&spec));
-        let built = folder.join(format!("RPMS/noarch/helper-{version}-1.noarch.rpm"));
-        // As it is called where packages are kept.
-        let kept = folder.join(format!("helper_2%3a{version}-1_noarch.rpm"));
+        let built = dir.join(format!("RPMS/noarch/helper-{version}-1.noarch.rpm"));
+        // Use the file name under which packages are stored.
+        let kept = dir.join(format!("helper_2%3a{version}-1_noarch.rpm"));
         std::fs::rename(built, &kept).unwrap();
         kept
     }
@@ -317,7 +318,7 @@ mod tests {
             rpm.install(&[kernel], Duration::from_secs(60)).unwrap();
         }
         let versions = rpm.installed_versions(&BTreeSet::from(["helper"]));
-        let versions: BTreeSet<&str> = versions.iter().map(|one| one.version.as_str()).collect();
+        let versions: BTreeSet<&str> = versions.iter().map(|package| package.version.as_str()).collect();
         assert_eq!(versions, BTreeSet::from(["2:6.1-1", "2:6.2-1"]));
         assert!(root.path().join("opt/6.1/lib").exists() && root.path().join("opt/6.2/lib").exists());
     }
@@ -331,11 +332,11 @@ mod tests {
         run(rpm(root.path()).arg("--initdb"));
         let package = built(work.path(), "4.0", "");
         let found = Rpm::find(root.path()).unwrap();
-        // What rpm 6 demands by default.
+        // The default policy of rpm 6.
         let strict = ["--define", "_pkgverify_level all"];
         let mut by_hand = rpm(root.path());
         by_hand.args(strict).arg("--upgrade").arg(&package);
-        assert!(!by_hand.output().unwrap().status.success(), "it has no signature");
+        assert!(!by_hand.output().unwrap().status.success(), "the package is unsigned");
         let ours = found.install_command("--upgrade", &[package]);
         run(Command::new("rpm").args(strict).args(ours.get_args()));
         assert_eq!(found.installed(&BTreeSet::from(["helper"])).len(), 1);
@@ -371,13 +372,13 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let waits = "while not posix.stat('/enough') do posix.sleep(1) end";
         let slow = built(work.path(), "4.0", &format!("%pre -p <lua>\n{waits}\n"));
-        let there = Rpm::find(root.path()).unwrap();
-        let installs = std::thread::spawn(move || there.install(&[slow], Duration::from_secs(60)));
+        let database = Rpm::find(root.path()).unwrap();
+        let installs = std::thread::spawn(move || database.install(&[slow], Duration::from_secs(60)));
         let holder = loop {
             if let Some(holder) = crate::lock::holder_of_rpm(root.path()) {
                 break holder;
             }
-            assert!(!installs.is_finished(), "nobody was seen");
+            assert!(!installs.is_finished(), "no lock holder was observed");
             std::thread::sleep(Duration::from_millis(5));
         };
         assert!(holder.command.starts_with("rpm "), "{holder}");
@@ -399,9 +400,9 @@ mod tests {
             let _ = std::fs::remove_file(root.path().join("var/lib/rpm").join(more));
         }
         let rpm = Rpm::find(root.path()).unwrap();
-        let asked = rpm.owners(&BTreeSet::from([PathBuf::from("/opt/helper/lib")]));
-        let said = asked.unwrap_err().to_string();
-        assert!(said.contains("rpm does not answer") && said.contains("rebuilddb"), "{said}");
+        let result = rpm.owners(&BTreeSet::from([PathBuf::from("/opt/helper/lib")]));
+        let message = result.unwrap_err().to_string();
+        assert!(message.contains("rpm query failed") && message.contains("rebuilddb"), "{message}");
     }
 
     #[test]

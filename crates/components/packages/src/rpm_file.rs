@@ -1,14 +1,15 @@
-//! A package of rpm, read from its file without rpm's help (the format of rpm 4: "Package Format" in rpm's manual).
+//! Reads an RPM package file without running rpm (the rpm 4 format; see "Package Format" in the rpm manual).
 //!
 //! ```text
-//!   lead        96 bytes that say little by now
-//!   signature   a header; who has signed a package is rpm's to judge, and who has signed a bundle is not told here
-//!   header      name, version, and of every file what it is (rpm_file::header, rpm_file::files)
-//!   payload     what the files hold: an archive of cpio(5), compressed (rpm_file::cpio)
+//!   lead        96 bytes, mostly obsolete
+//!   signature   a header, skipped: rpm verifies package signatures, and bundle signatures are verified elsewhere
+//!   header      name, version and the metadata of each file (rpm_file::header, rpm_file::files)
+//!   payload     the file contents, as a compressed cpio(5) archive (rpm_file::cpio)
 //! ```
 //!
-//! What a file is, who owns it and where a link leads, rpm takes from the header; of the payload it takes bytes. So it
-//! is here. Where the two differ, rpm would install something else than what was looked at: such a package is refused.
+//! Like rpm, this module takes file types, owners and link targets from the header, and only the contents from the
+//! payload. A package whose header and payload disagree is refused, because rpm would install something other than
+//! what was inspected.
 
 mod cpio;
 mod files;
@@ -24,15 +25,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// What every package of rpm begins with.
+/// The magic number of an RPM package.
 pub(crate) const MAGIC: [u8; 4] = [0xed, 0xab, 0xee, 0xdb];
 
 const LEAD: usize = 96;
 
-/// What gzip begins with.
+/// The magic number of a gzip stream.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// Names of things in a header (`rpmtag.h`).
+/// Header tags (`rpmtag.h`).
 mod tag {
     pub(super) const NAME: u32 = 1000;
     pub(super) const VERSION: u32 = 1001;
@@ -46,55 +47,54 @@ mod tag {
 /// The metadata of a package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RpmFile {
-    /// Its name.
+    /// The package name.
     pub name: String,
-    /// `EPOCH:VERSION-RELEASE`, or without the epoch if it has none: as [`Rpm`](crate::rpm::Rpm) tells it once it is
-    /// installed.
+    /// `[EPOCH:]VERSION-RELEASE`, as [`Rpm`](crate::rpm::Rpm) reports it after installation.
     pub version: String,
     /// `x86_64`, `noarch`, …
     pub architecture: String,
-    /// Its configuration files, which rpm leaves as somebody has changed them.
+    /// The configuration files, whose local changes rpm preserves.
     pub configuration: BTreeSet<PathBuf>,
     files: Vec<Noted>,
     compression: Compression,
-    /// Where the payload begins.
+    /// Offset of the payload in the file.
     start: u64,
 }
 
 impl RpmFile {
-    /// Reads what a package says of itself.
+    /// Reads the metadata of a package file.
     ///
     /// # Errors
-    /// [`ArchiveError`].
+    /// Fails if the file cannot be read or is not a valid binary RPM package.
     pub fn read(file: &mut (impl Read + Seek)) -> Result<Self, ArchiveError> {
         file.seek(SeekFrom::Start(0))?;
         let lead: [u8; LEAD] = exactly(file)?;
         if !lead.starts_with(&MAGIC) {
-            return Err(ArchiveError::NotAnRpm("it does not begin like one"));
+            return Err(ArchiveError::NotAnRpm("wrong magic number"));
         }
         if lead[6..8] != [0, 0] {
-            return Err(ArchiveError::NotAnRpm("it is one of sources, which are built and not installed"));
+            return Err(ArchiveError::NotAnRpm("source packages cannot be installed"));
         }
         let signature = Header::read(file)?;
-        // Only this one is filled up.
-        let filled = signature.length().next_multiple_of(8) - signature.length();
-        file.seek_relative(filled as i64)?;
+        // Only the signature header is padded.
+        let padding = signature.length().next_multiple_of(8) - signature.length();
+        file.seek_relative(padding as i64)?;
         let header = Header::read(file)?;
         let start = file.stream_position()?;
         let text = |tag| header.text(tag).map(|text| text.filter(|text| !text.is_empty()));
         let (Some(name), Some(version), Some(release)) =
             (text(tag::NAME)?, text(tag::VERSION)?, text(tag::RELEASE)?)
         else {
-            return Err(ArchiveError::NotAnRpm("its header names no package or no version"));
+            return Err(ArchiveError::NotAnRpm("the header has no package name or no version"));
         };
         let epoch = header.numbers(tag::EPOCH)?.first().map(|epoch| format!("{epoch}:"));
         if text(tag::PAYLOAD_FORMAT)?.is_some_and(|format| format != "cpio") {
-            return Err(ArchiveError::NotAnRpm("its files are in no archive of cpio"));
+            return Err(ArchiveError::NotAnRpm("the payload is not a cpio archive"));
         }
         let compression = compression(file, text(tag::PAYLOAD_COMPRESSOR)?)?;
         let files = files::read(&header)?;
         let configuration =
-            files.iter().filter(|file| file.is_configuration).filter_map(|it| it.path.clone());
+            files.iter().filter(|file| file.is_configuration).filter_map(|file| file.path.clone());
         Ok(Self {
             version: format!("{}{version}-{release}", epoch.unwrap_or_default()),
             architecture: text(tag::ARCH)?.unwrap_or("noarch").to_owned(),
@@ -106,57 +106,57 @@ impl RpmFile {
         })
     }
 
-    /// Where it has files and links, folders left out, and those that it only calls its own (`%ghost`).
+    /// Returns the paths of the regular files and symlinks, excluding `%ghost` files.
     pub fn paths(&self) -> impl Iterator<Item = &Path> {
-        let is_brought = |file: &&Noted| matches!(file.kind, Kind::File | Kind::Link(_)) && !file.is_ghost;
-        self.files.iter().filter(is_brought).filter_map(|file| file.path.as_deref())
+        let is_packaged = |file: &&Noted| matches!(file.kind, Kind::File | Kind::Link(_)) && !file.is_ghost;
+        self.files.iter().filter(is_packaged).filter_map(|file| file.path.as_deref())
     }
 
-    /// Reads all of its files, folders left out, as they will be on that system. `most` bytes are unpacked for it at
-    /// most.
+    /// Calls `visit` for each entry except directories, with the path and owner that it will have on `system`.
+    /// Decompresses at most `max_bytes`.
     ///
     /// # Errors
-    /// [`ArchiveError`], and whatever `seen` says.
+    /// Fails if the package is invalid or too large, if an owner is unknown, or if `visit` fails.
     pub fn each(
         &self,
         file: &mut (impl Read + Seek),
         system: &System,
-        most: u64,
-        mut seen: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
+        max_bytes: u64,
+        mut visit: impl FnMut(PathBuf, Owned, Entry<'_>) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         file.seek(SeekFrom::Start(self.start))?;
-        let bound = |error| too_large(error, most);
-        let mut payload = Cpio::new(unpacked(file, self.compression, most).map_err(bound)?);
-        let numbers = self.numbers();
-        let mut met = BTreeSet::new();
-        // Of a file with several names most come without what it holds, and one with it.
+        let map_limit = |error| too_large(error, max_bytes);
+        let mut payload = Cpio::new(unpacked(file, self.compression, max_bytes).map_err(map_limit)?);
+        let indexes = self.numbers();
+        let mut visited = BTreeSet::new();
+        // Of the hard links to a file, only one carries the content. The others wait here until it arrives.
         let mut waiting: BTreeMap<Inode, Vec<(PathBuf, Owned)>> = BTreeMap::new();
-        while let Some(name) = payload.next().map_err(bound)? {
-            let number = match name {
-                Name::Number(number) => number,
+        while let Some(name) = payload.next().map_err(map_limit)? {
+            let index = match name {
+                Name::Number(index) => index,
                 Name::Path(path) => match inside(&path) {
-                    Some(path) => *numbers.get(path.as_path()).ok_or(DIFFERS)?,
+                    Some(path) => *indexes.get(path.as_path()).ok_or(DIFFERS)?,
                     None => continue,
                 },
             };
-            let noted = self.files.get(number).filter(|_| met.insert(number)).ok_or(DIFFERS)?;
-            payload.comes(noted.comes);
-            let Some(path) = noted.path.as_ref().map(|path| system.links.resolved(path)) else { continue };
-            match &noted.kind {
+            let info = self.files.get(index).filter(|_| visited.insert(index)).ok_or(DIFFERS)?;
+            payload.comes(info.comes);
+            let Some(path) = info.path.as_ref().map(|path| system.links.resolved(path)) else { continue };
+            match &info.kind {
                 Kind::Other => {}
-                Kind::Link(target) => seen(path, noted.owned(system)?, Entry::Link(target.clone()))?,
-                Kind::File if payload.left() == noted.size => {
-                    let read = seen(path.clone(), noted.owned(system)?, Entry::File(&mut payload));
+                Kind::Link(target) => visit(path, info.owned(system)?, Entry::Link(target.clone()))?,
+                Kind::File if payload.left() == info.size => {
+                    let read = visit(path.clone(), info.owned(system)?, Entry::File(&mut payload));
                     read.map_err(|error| match error {
-                        ArchiveError::Unreadable(error) => bound(error),
+                        ArchiveError::Unreadable(error) => map_limit(error),
                         other => other,
                     })?;
-                    for (other, owned) in waiting.remove(&noted.inode).unwrap_or_default() {
-                        seen(other, owned, Entry::SameAs(path.clone()))?;
+                    for (other, owned) in waiting.remove(&info.inode).unwrap_or_default() {
+                        visit(other, owned, Entry::SameAs(path.clone()))?;
                     }
                 }
                 Kind::File if payload.left() == 0 => {
-                    waiting.entry(noted.inode).or_default().push((path, noted.owned(system)?));
+                    waiting.entry(info.inode).or_default().push((path, info.owned(system)?));
                 }
                 Kind::File => return Err(DIFFERS),
             }
@@ -164,27 +164,27 @@ impl RpmFile {
         if waiting.is_empty() { Ok(()) } else { Err(DIFFERS) }
     }
 
-    /// The place in the header of each path.
+    /// Maps each path to its index in the header.
     fn numbers(&self) -> BTreeMap<&Path, usize> {
         let numbered = self.files.iter().enumerate();
-        numbered.filter_map(|(number, file)| Some((file.path.as_deref()?, number))).collect()
+        numbered.filter_map(|(index, file)| Some((file.path.as_deref()?, index))).collect()
     }
 }
 
-const DIFFERS: ArchiveError = ArchiveError::NotAnRpm("it holds other files than its header says");
+const DIFFERS: ArchiveError = ArchiveError::NotAnRpm("the payload does not match the header");
 
-/// Where the header names gzip, or nothing, rpm takes what is not compressed as it is.
-fn compression(file: &mut impl Read, said: Option<&str>) -> Result<Compression, ArchiveError> {
-    match said {
+/// Determines the payload's compression. If the header specifies gzip or nothing, rpm also accepts uncompressed data.
+fn compression(file: &mut impl Read, declared: Option<&str>) -> Result<Compression, ArchiveError> {
+    match declared {
         None | Some("gzip") => {
-            let mut begins = Vec::new();
-            file.take(GZIP.len() as u64).read_to_end(&mut begins)?;
-            Ok(if begins == GZIP { Compression::Gzip } else { Compression::None })
+            let mut magic = Vec::new();
+            file.take(GZIP.len() as u64).read_to_end(&mut magic)?;
+            Ok(if magic == GZIP { Compression::Gzip } else { Compression::None })
         }
         Some("xz") => Ok(Compression::Xz),
         Some("zstd") => Ok(Compression::Zstd),
         Some(_) => Err(ArchiveError::NotAnRpm(
-            "it is compressed in a way that is not known here (not gz, xz or zst)",
+            "unsupported compression; expected gz, xz or zst",
         )),
     }
 }

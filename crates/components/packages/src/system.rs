@@ -1,35 +1,35 @@
-//! The facts of a system that decide how a package's files appear on it: links of the root folder, users and
+//! The properties of a system that determine how a package's files are installed on it: root symlinks, users and
 //! groups.
 
 use crate::RootLinks;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Its links and its users.
+/// The root symlinks, users and groups of a system.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct System {
-    /// The links of its root folder.
+    /// The symlinks in the root directory.
     pub links: RootLinks,
     users: BTreeMap<String, u32>,
     groups: BTreeMap<String, u32>,
 }
 
 impl System {
-    /// Reads the system with this root. Users and groups are those of its own files, as rpm has it; those of a
-    /// directory server are not known before the network is.
+    /// Reads the system at `root`. Like rpm, uses only the local user and group files; accounts from a directory
+    /// server are unavailable until the network is up.
     #[must_use]
     pub fn read(root: &Path) -> Self {
         let read = |name: &str| numbers(&std::fs::read_to_string(root.join(name)).unwrap_or_default());
         Self { links: RootLinks::read(root), users: read("etc/passwd"), groups: read("etc/group") }
     }
 
-    /// The number of a user. `root` has one everywhere.
+    /// Returns the ID of a user. `root` is always 0.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<u32> {
         number(&self.users, name)
     }
 
-    /// The number of a group.
+    /// Returns the ID of a group.
     #[must_use]
     pub fn group(&self, name: &str) -> Option<u32> {
         number(&self.groups, name)
@@ -40,13 +40,13 @@ fn number(known: &BTreeMap<String, u32>, name: &str) -> Option<u32> {
     if name == "root" { Some(0) } else { known.get(name).copied() }
 }
 
-/// Name and number in passwd(5) and group(5): the first field, and the third. Of two lines the first counts.
+/// Parses names (first field) and IDs (third field) from passwd(5) or group(5). The first entry for a name wins.
 fn numbers(text: &str) -> BTreeMap<String, u32> {
-    let of_line = |line: &str| {
+    let parse_line = |line: &str| {
         let mut fields = line.split(':');
         Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
     };
-    text.lines().rev().filter_map(of_line).collect()
+    text.lines().rev().filter_map(parse_line).collect()
 }
 
 #[cfg(test)]

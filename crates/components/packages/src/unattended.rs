@@ -1,10 +1,10 @@
-//! Runs a package manager unattended: dpkg and rpm alike.
+//! Runs a package manager (dpkg or rpm) unattended.
 //!
-//! | Here | Because |
+//! | Setting | Reason |
 //! |---|---|
-//! | no input | nobody is there to answer |
-//! | no environment but what is here | what somebody has set for himself would make it another installation |
-//! | its own process group and a deadline | a script of a package may wait for ever |
+//! | no standard input | Prompts cannot be answered. |
+//! | empty environment | Inherited variables could alter the installation. |
+//! | separate process group and a timeout | A package script can hang indefinitely. |
 
 mod captured_output;
 
@@ -16,107 +16,107 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// Where package managers and their scripts look for programs, as apt has it.
+/// The search path for package managers and their scripts; the same as apt uses.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// After the deadline, scripts are ended first: then the package manager puts back what it had begun, and notes what it
-/// could not. It has so long for that.
+/// After the timeout, the scripts are killed first. The package manager then has this long to roll back and to record
+/// the failure.
 const UNDO_MAX: Duration = Duration::from_secs(10);
 
-/// Between two looks at what runs. An installation takes a hundred times as long.
+/// Interval between checks of the child process. An installation takes about a hundred times as long.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Enough of its words to see why: a script's error, and the package manager's own below it.
+/// Number of output lines quoted in an error: enough for a script's error and the package manager's own error.
 const LINES_MAX: usize = 20;
 
-/// A program with what every package manager needs.
+/// Creates a command with the settings common to all package managers.
 pub(crate) fn command(program: &str) -> Command {
     let mut command = Command::new(program);
-    // What is looked for in its words, and what an error quotes, is not translated.
+    // Use the C locale, because the output is parsed and quoted in errors.
     command.env_clear().envs([("PATH", PATH), ("HOME", "/root"), ("LC_ALL", "C.UTF-8")]);
     command.current_dir("/").stdin(Stdio::null()).process_group(0);
     command
 }
 
-/// The end of what it printed.
-pub(crate) fn last(said: &str) -> String {
-    let lines: Vec<&str> = said.lines().collect();
+/// Returns the last lines of the output.
+pub(crate) fn last(output: &str) -> String {
+    let lines: Vec<&str> = output.lines().collect();
     lines[lines.len().saturating_sub(LINES_MAX)..].join("\n")
 }
 
-/// Package files, as an error names them.
+/// Formats the names of package files for an error message.
 pub(crate) fn names(packages: &[PathBuf]) -> String {
     let name = |path: &PathBuf| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     packages.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
-/// What became of it.
+/// The outcome of running a package manager.
 pub(crate) struct Ran {
-    /// Nothing: it was ended.
+    /// The exit status; `None` if the process timed out.
     pub(crate) status: Option<ExitStatus>,
-    /// What it printed.
-    pub(crate) said: String,
+    /// The captured output.
+    pub(crate) output: String,
 }
 
-/// Runs it to its end, or to the deadline.
+/// Runs a command until it exits or `timeout` expires.
 ///
 /// # Errors
-/// It cannot be started.
-pub(crate) fn run(mut command: Command, deadline: Duration) -> io::Result<Ran> {
-    let said = CapturedOutput::new()?;
-    command.stdout(said.writer()?).stderr(said.writer()?);
+/// Fails if the process cannot be started.
+pub(crate) fn run(mut command: Command, timeout: Duration) -> io::Result<Ran> {
+    let output = CapturedOutput::new()?;
+    command.stdout(output.writer()?).stderr(output.writer()?);
     let mut child = command.spawn()?;
-    let end = Instant::now() + deadline;
-    let status = wait(&mut child, &said, end);
+    let end = Instant::now() + timeout;
+    let status = wait(&mut child, &output, end);
     if status.is_none() {
-        end_all(&mut child, &said, end + UNDO_MAX);
+        end_all(&mut child, &output, end + UNDO_MAX);
     }
-    Ok(Ran { status, said: said.text() })
+    Ok(Ran { status, output: output.text() })
 }
 
-/// Waits for its end; nothing: it still runs then.
-fn wait(child: &mut Child, said: &CapturedOutput, until: Instant) -> Option<ExitStatus> {
+/// Waits for the child to exit. Returns `None` if it is still running at `until`.
+fn wait(child: &mut Child, output: &CapturedOutput, until: Instant) -> Option<ExitStatus> {
     loop {
-        // One that cannot be waited for is taken for one that does not end.
+        // An error from `try_wait` is treated like a process that has not exited.
         if let Ok(Some(status)) = child.try_wait() {
             return Some(status);
         }
         if Instant::now() >= until {
             return None;
         }
-        said.bound();
+        output.bound();
         std::thread::sleep(LOOK);
     }
 }
 
-/// First what it waits for, then all of it.
-fn end_all(child: &mut Child, said: &CapturedOutput, until: Instant) {
+/// Kills the package manager's subprocesses first, then the whole process group.
+fn end_all(child: &mut Child, output: &CapturedOutput, until: Instant) {
     let group = Pid::from_child(child);
     while Instant::now() < until {
-        // Undoing may call further scripts that hang.
+        // The rollback can run further scripts that also hang.
         for process in others(group) {
-            // It may have ended by itself.
+            // The process may already have exited.
             let _ = kill_process(process, Signal::KILL);
         }
-        if wait(child, said, until.min(Instant::now() + 10 * LOOK)).is_some() {
+        if wait(child, output, until.min(Instant::now() + 10 * LOOK)).is_some() {
             break;
         }
     }
-    // Nobody is left, or nobody can refuse. What hangs in the kernel ends with that, and is not waited for.
+    // SIGKILL cannot be ignored. A process that is blocked in the kernel exits once it unblocks, and is not awaited.
     let _ = kill_process_group(group, Signal::KILL);
-    let _ = wait(child, said, Instant::now() + 10 * LOOK);
+    let _ = wait(child, output, Instant::now() + 10 * LOOK);
 }
 
-/// The processes of its group without itself.
+/// Returns the members of a process group, except its leader.
 fn others(group: Pid) -> Vec<Pid> {
-    let is_one = |pid: &Pid| {
+    let is_member = |pid: &Pid| {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // After the name, which may hold anything: state, parent, group.
-        let of =
+        // The command name can contain any character. It is followed by state, parent and process group.
+        let process_group =
             stat.rsplit_once(')').and_then(|(_, rest)| rest.split_ascii_whitespace().nth(2)?.parse().ok());
-        *pid != group && of == Some(group.as_raw_nonzero().get())
+        *pid != group && process_group == Some(group.as_raw_nonzero().get())
     };
     let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = all.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    pids.filter(is_one).collect()
+    pids.filter(is_member).collect()
 }

@@ -1,4 +1,4 @@
-//! Unpacks the archive in a package as it is read, within a bound, and resolves the paths of its files.
+//! Streaming decompression of a package's archives with a size limit, and normalization of their paths.
 
 use crate::archive::ArchiveError;
 use std::io::{self, Read};
@@ -13,59 +13,59 @@ pub(crate) enum Compression {
     Zstd,
 }
 
-/// What is in there. Whoever reads more than `most` bytes is told so by an error, which [`too_large`] understands.
+/// Returns a decompressing reader. Reading more than `max_bytes` fails with an error that [`map_limit_error`] converts.
 ///
 /// # Errors
-/// It is not compressed in that way.
+/// Fails if the data is not in the given compression format.
 pub(crate) fn unpacked<'f>(
     raw: impl Read + 'f,
     compression: Compression,
-    most: u64,
+    max_bytes: u64,
 ) -> io::Result<Bounded<Box<dyn Read + 'f>>> {
     let inner: Box<dyn Read + 'f> = match compression {
         Compression::None => Box::new(raw),
         Compression::Gzip => Box::new(flate2::read::MultiGzDecoder::new(raw)),
-        // What dpkg and rpm write takes 65 MiB at most (level 9).
+        // Output of dpkg and rpm needs at most 65 MiB of decoder memory (level 9).
         Compression::Xz => Box::new(lzma_rust2::XzReader::new_mem_limit(raw, true, 256 << 10)),
         Compression::Zstd => {
             let decoder = ruzstd::decoding::StreamingDecoder::new(raw);
-            Box::new(decoder.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is no zstd"))?)
+            Box::new(decoder.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "invalid zstd stream"))?)
         }
     };
-    Ok(Bounded { inner, left: most })
+    Ok(Bounded { inner, left: max_bytes })
 }
 
-/// Ends with an error, and not as if nothing more were there.
+/// A reader that fails at its size limit instead of reporting end of file.
 pub(crate) struct Bounded<R> {
     inner: R,
     left: u64,
 }
 
-/// What [`Bounded`] says.
-const BOUND: &str = "more than may be";
+/// The error message of [`LimitedReader`].
+const BOUND: &str = "size limit exceeded";
 
 impl<R: Read> Read for Bounded<R> {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        // The decoder of xz takes a piece of no bytes for the end of a block.
-        if to.is_empty() {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // The xz decoder would mistake a zero-length read for the end of a block.
+        if buffer.is_empty() {
             return Ok(0);
         }
-        let length = self.inner.read(to)?;
+        let length = self.inner.read(buffer)?;
         let left = self.left.checked_sub(length as u64);
         self.left = left.ok_or_else(|| io::Error::new(io::ErrorKind::FileTooLarge, BOUND))?;
         Ok(length)
     }
 }
 
-/// Whoever reads a file meets the bound as an error of reading.
-pub(crate) fn too_large(error: io::Error, most: u64) -> ArchiveError {
+/// Converts a read error to an [`ArchiveError`], mapping the error of [`LimitedReader`] to `TooLarge`.
+pub(crate) fn too_large(error: io::Error, max_bytes: u64) -> ArchiveError {
     match error.kind() {
-        io::ErrorKind::FileTooLarge => ArchiveError::TooLarge { what: "files", most },
+        io::ErrorKind::FileTooLarge => ArchiveError::TooLarge { what: "files", most: max_bytes },
         _ => ArchiveError::Unreadable(error),
     }
 }
 
-/// Where a name in an archive is, once it is unpacked: below the root, or nowhere.
+/// Returns the absolute path at which an archive entry is unpacked; `None` if the name contains `..`.
 pub(crate) fn inside(path: &Path) -> Option<PathBuf> {
     let mut out = PathBuf::from("/");
     for part in path.components() {

@@ -1,4 +1,4 @@
-//! The outer archive: ar(5), as deb(5) wants it.
+//! Parses the outer ar(5) archive of a Debian package, as specified in deb(5).
 
 use crate::archive::ArchiveError;
 use crate::unpack::Compression;
@@ -7,36 +7,36 @@ use std::io::{self, Read, Seek, SeekFrom};
 const MAGIC: &[u8; 8] = b"!<arch>\n";
 const HEADER: usize = 60;
 
-/// Members before the two that matter: `debian-binary`, and some that dpkg passes over.
+/// Maximum number of members examined. Besides the two needed, there are `debian-binary` and any that dpkg ignores.
 const MEMBERS_MAX: usize = 32;
 
-/// One of them.
+/// A member of the ar archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Member {
-    /// Where it begins in the file.
+    /// Offset of the member's data in the file.
     pub(super) start: u64,
     pub(super) length: u64,
     pub(super) compression: Compression,
 }
 
-/// The members `control.tar.*` and `data.tar.*`.
+/// Locates the members `control.tar.*` and `data.tar.*`.
 pub(super) fn find(file: &mut (impl Read + Seek)) -> Result<(Member, Member), ArchiveError> {
     let end = file.seek(SeekFrom::End(0))?;
     file.seek(SeekFrom::Start(0))?;
     let mut magic = [0; MAGIC.len()];
     read(file, &mut magic)?;
     if magic != *MAGIC {
-        return Err(ArchiveError::NotADeb("it does not begin like an archive of ar"));
+        return Err(ArchiveError::NotADeb("the file is not an ar archive"));
     }
-    let (mut at, mut first, mut control) = (MAGIC.len() as u64, true, None);
+    let (mut offset, mut first, mut control) = (MAGIC.len() as u64, true, None);
     for _ in 0..MEMBERS_MAX {
-        file.seek(SeekFrom::Start(at))?;
+        file.seek(SeekFrom::Start(offset))?;
         let mut header = [0; HEADER];
         read(file, &mut header)?;
         let (name, length) = name_and_length(&header)?;
-        let start = at + HEADER as u64;
+        let start = offset + HEADER as u64;
         let after = start.checked_add(length).filter(|after| *after <= end);
-        let after = after.ok_or(ArchiveError::NotADeb("it is cut off"))?;
+        let after = after.ok_or(ArchiveError::NotADeb("the file is truncated"))?;
         if std::mem::take(&mut first) {
             is_binary(file, name, length)?;
         } else if let Some(suffix) = name.strip_prefix("control.tar") {
@@ -44,25 +44,25 @@ pub(super) fn find(file: &mut (impl Read + Seek)) -> Result<(Member, Member), Ar
         } else if let Some(suffix) = name.strip_prefix("data.tar") {
             let data = Member { start, length, compression: compression(suffix)? };
             return Ok((
-                control.ok_or(ArchiveError::NotADeb("its files come before its control file"))?,
+                control.ok_or(ArchiveError::NotADeb("data.tar precedes control.tar"))?,
                 data,
             ));
         }
-        at = after + length % 2;
+        offset = after + length % 2;
     }
-    Err(ArchiveError::NotADeb("it has no files"))
+    Err(ArchiveError::NotADeb("no data.tar member"))
 }
 
-fn read(file: &mut impl Read, to: &mut [u8]) -> Result<(), ArchiveError> {
-    file.read_exact(to).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => ArchiveError::NotADeb("it is cut off"),
+fn read(file: &mut impl Read, buffer: &mut [u8]) -> Result<(), ArchiveError> {
+    file.read_exact(buffer).map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => ArchiveError::NotADeb("the file is truncated"),
         _ => ArchiveError::Unreadable(error),
     })
 }
 
-/// Name and length: texts with spaces behind them.
+/// Parses the name and length fields of a member header; both are space-padded text.
 fn name_and_length(header: &[u8; HEADER]) -> Result<(&str, u64), ArchiveError> {
-    let bad = || ArchiveError::NotADeb("a header in it is damaged");
+    let bad = || ArchiveError::NotADeb("a member header is damaged");
     let text = |range| std::str::from_utf8(&header[range]).map_err(|_| bad());
     if header[58..] != *b"`\n" {
         return Err(bad());
@@ -72,7 +72,7 @@ fn name_and_length(header: &[u8; HEADER]) -> Result<(&str, u64), ArchiveError> {
     Ok((name, length))
 }
 
-/// The first member says in which version of the format the rest is; 2 is the only one since 1995.
+/// Checks the format version in the first member. Version 2 has been the only one since 1995.
 fn is_binary(file: &mut impl Read, name: &str, length: u64) -> Result<(), ArchiveError> {
     let mut version = [0; 2];
     if name == "debian-binary" && length >= 4 {
@@ -81,7 +81,7 @@ fn is_binary(file: &mut impl Read, name: &str, length: u64) -> Result<(), Archiv
     if version == *b"2." {
         Ok(())
     } else {
-        Err(ArchiveError::NotADeb("it does not say that it is one, of format 2"))
+        Err(ArchiveError::NotADeb("the first member does not declare format 2"))
     }
 }
 
@@ -92,7 +92,7 @@ fn compression(suffix: &str) -> Result<Compression, ArchiveError> {
         ".xz" => Ok(Compression::Xz),
         ".zst" => Ok(Compression::Zstd),
         _ => {
-            Err(ArchiveError::NotADeb("it is compressed in a way that is not known here (not gz, xz or zst)"))
+            Err(ArchiveError::NotADeb("unsupported compression; expected gz, xz or zst"))
         }
     }
 }

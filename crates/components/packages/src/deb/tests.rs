@@ -1,4 +1,4 @@
-//! Packages that dpkg-deb made, packages that we made, and packages that mean harm.
+//! Tests with packages built by dpkg-deb, packages built by this crate, and malicious packages.
 
 use super::*;
 use std::io::Cursor;
@@ -18,7 +18,7 @@ fn parse(bytes: &[u8]) -> Result<Deb, ArchiveError> {
     Deb::read(&mut Cursor::new(bytes))
 }
 
-/// An archive of ar(5) of these members.
+/// Builds an ar(5) archive from the given members.
 fn ar(members: &[(&str, Vec<u8>)]) -> Vec<u8> {
     let mut out = b"!<arch>\n".to_vec();
     for (name, content) in members {
@@ -31,7 +31,7 @@ fn ar(members: &[(&str, Vec<u8>)]) -> Vec<u8> {
     out
 }
 
-/// An archive of tar(5) whose names are written as they are, also those that a builder would refuse.
+/// Builds a tar(5) archive with literal names, including names that `tar::Builder` would reject.
 fn tar(entries: &[(&str, tar::EntryType, &str, &[u8])]) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());
     for (name, kind, target, content) in entries {
@@ -64,7 +64,7 @@ fn what_we_write_is_read_back() {
         (deb.name.as_str(), deb.version.as_str(), deb.architecture.as_str()),
         ("helper", "4.0-1", "all")
     );
-    assert!(deb.may_have(&paths(&["/anything"]), &links()), "it does not say what it has");
+    assert!(deb.may_have(&paths(&["/anything"]), &links()), "the package has no file list");
     let wanted = paths(&["/usr/lib/libhelper.so", "/usr/lib/other"]);
     let files = deb.files(&mut Cursor::new(&bytes), &wanted, &links(), 1 << 20).unwrap();
     let only = DebFile { content: DebContent::Bytes(b"four".to_vec()), mode: 0o644, uid: 0, gid: 0 };
@@ -73,8 +73,8 @@ fn what_we_write_is_read_back() {
 
 #[test]
 fn whatever_dpkg_deb_writes_is_read_in_every_compression() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("root");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("root");
     std::fs::create_dir_all(root.join("DEBIAN")).unwrap();
     std::fs::create_dir_all(root.join("lib")).unwrap();
     std::fs::write(root.join("DEBIAN/control"), CONTROL).unwrap();
@@ -84,7 +84,7 @@ fn whatever_dpkg_deb_writes_is_read_in_every_compression() {
     std::os::unix::fs::symlink("libhelper.so.4", root.join("lib/libhelper.so")).unwrap();
     std::fs::hard_link(root.join("lib/libhelper.so.4"), root.join("lib/same")).unwrap();
     for compression in ["none", "gzip", "xz", "zstd"] {
-        let out = folder.path().join(format!("{compression}.deb"));
+        let out = dir.path().join(format!("{compression}.deb"));
         let made = Command::new("dpkg-deb")
             .args(["--root-owner-group", "-Z", compression, "--build"])
             .args([&root, &out])
@@ -144,7 +144,7 @@ fn a_bomb_ends_at_its_bound() {
     let deb = parse(&bytes).unwrap();
     let read = deb.files(&mut Cursor::new(&bytes), &paths(&["/big"]), &links(), 1 << 20);
     assert!(matches!(read, Err(ArchiveError::TooLarge { .. })), "{read:?}");
-    // The same in what it says of itself.
+    // The control archive is bounded too.
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
     gzip.write_all(&tar(&[("./filler", tar::EntryType::Regular, "", &vec![0; 40 << 20])])).unwrap();
     let bomb = gzip.finish().unwrap();
@@ -157,15 +157,15 @@ fn a_bomb_ends_at_its_bound() {
 fn what_is_none_is_refused_with_the_reason() {
     let whole = with_data(tar(&[]));
     for length in [0, 7, 8, 40, 70, 80, 100, whole.len() - 1] {
-        assert!(parse(&whole[..length]).is_err(), "of {length} bytes");
+        assert!(parse(&whole[..length]).is_err(), "truncated to {length} bytes");
     }
-    let of = |members: &[(&str, Vec<u8>)]| parse(&ar(members)).unwrap_err().to_string();
+    let error = |members: &[(&str, Vec<u8>)]| parse(&ar(members)).unwrap_err().to_string();
     let binary = || ("debian-binary", b"2.0\n".to_vec());
-    assert!(of(&[("debian-binary", b"3.0\n".to_vec())]).contains("format 2"));
-    assert!(of(&[("control.tar", control())]).contains("format 2"));
-    assert!(of(&[binary(), ("data.tar", Vec::new())]).contains("before its control"));
-    assert!(of(&[binary(), ("control.tar.lz4", Vec::new())]).contains("not known"));
-    assert!(of(&[binary(), ("control.tar", tar(&[])), ("data.tar", tar(&[]))]).contains("no control file"));
+    assert!(error(&[("debian-binary", b"3.0\n".to_vec())]).contains("format 2"));
+    assert!(error(&[("control.tar", control())]).contains("format 2"));
+    assert!(error(&[binary(), ("data.tar", Vec::new())]).contains("precedes control.tar"));
+    assert!(error(&[binary(), ("control.tar.lz4", Vec::new())]).contains("unsupported compression"));
+    assert!(error(&[binary(), ("control.tar", tar(&[])), ("data.tar", tar(&[]))]).contains("no control file"));
     let nameless = tar(&[("./control", tar::EntryType::Regular, "", b"Version: 1\n")]);
-    assert!(of(&[binary(), ("control.tar", nameless), ("data.tar", tar(&[]))]).contains("names no package"));
+    assert!(error(&[binary(), ("control.tar", nameless), ("data.tar", tar(&[]))]).contains("no package name"));
 }

@@ -1,13 +1,13 @@
-//! Writing a Debian package: one that says something and has no files, or a few small ones.
+//! Builds small Debian packages in memory: metadata only, or with a few small files.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
-/// A file of it.
+/// A file to include in a package.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewFile<'a> {
-    /// Where it is to be, without the slash before it.
+    /// The installation path, without a leading slash.
     pub path: &'a str,
     /// Content of the file.
     pub content: &'a [u8],
@@ -15,10 +15,10 @@ pub struct NewFile<'a> {
     pub mode: u32,
 }
 
-/// A package of this control file and these files, all of root's.
+/// Builds a package from a control file and `files`, all owned by root.
 ///
 /// # Errors
-/// A path that tar(5) has no room for.
+/// Fails if a path cannot be stored in a tar(5) archive.
 pub fn write(control: &str, files: &[NewFile<'_>]) -> io::Result<Vec<u8>> {
     let control = [NewFile { path: "./control", content: control.as_bytes(), mode: 0o644 }];
     let mut out = MAGIC.to_vec();
@@ -28,7 +28,7 @@ pub fn write(control: &str, files: &[NewFile<'_>]) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// What the outer archive begins with.
+/// The magic number of the outer ar(5) archive.
 pub(crate) const MAGIC: &[u8] = b"!<arch>\n";
 
 pub(crate) fn member(out: &mut impl Write, name: &str, content: &[u8]) -> io::Result<()> {
@@ -37,7 +37,7 @@ pub(crate) fn member(out: &mut impl Write, name: &str, content: &[u8]) -> io::Re
     out.write_all(if content.len() % 2 == 1 { b"\n" } else { b"" })
 }
 
-/// The header of a member, always as long.
+/// Writes the fixed-length header of an ar member.
 pub(crate) fn begin(out: &mut impl Write, name: &str, length: u64) -> io::Result<()> {
     writeln!(out, "{name:<16}{:<12}{:<6}{:<6}{:<8}{length:<10}`", 0, 0, 0, "100644")
 }
@@ -54,12 +54,12 @@ fn header(kind: tar::EntryType, length: usize, mode: u32) -> tar::Header {
 fn archive(files: &[NewFile<'_>]) -> io::Result<Vec<u8>> {
     let gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     let mut archive = tar::Builder::new(gzip);
-    // dpkg makes no folder that is not in it.
-    let folders: BTreeSet<&Path> =
+    // dpkg creates only the directories that the archive contains.
+    let dirs: BTreeSet<&Path> =
         files.iter().flat_map(|file| Path::new(file.path).ancestors().skip(1)).collect();
-    for folder in folders.into_iter().filter(|folder| !folder.as_os_str().is_empty()) {
+    for dir in dirs.into_iter().filter(|dir| !dir.as_os_str().is_empty()) {
         let mut header = header(tar::EntryType::Directory, 0, 0o755);
-        archive.append_data(&mut header, folder, io::empty())?;
+        archive.append_data(&mut header, dir, io::empty())?;
     }
     for file in files {
         let mut header = header(tar::EntryType::Regular, file.content.len(), file.mode);

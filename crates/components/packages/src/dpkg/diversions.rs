@@ -1,5 +1,5 @@
-//! `diversions` (dpkg-divert(1)): three lines for each: a path; where that file has been put instead, whoever it is
-//! of; and the one package whose own file stays at the path, or `:` for none.
+//! Parses `diversions` (dpkg-divert(1)). Each diversion has three lines: the original path, the path to which any
+//! package's file is diverted, and the one package whose file stays at the original path (`:` for none).
 
 use crate::DatabaseError;
 use std::path::Path;
@@ -11,14 +11,14 @@ pub(super) struct Diversions(Vec<Diversion>);
 struct Diversion {
     from: String,
     to: String,
-    /// Nobody's, where the administrator made it.
+    /// The diverting package; `None` for a local diversion made by the administrator.
     by: Option<String>,
 }
 
 impl Diversions {
     pub(super) fn read(path: &Path, text: &str) -> Result<Self, DatabaseError> {
         let lines: Vec<&str> = text.lines().collect();
-        let of = |(number, three): (usize, &[&str])| match three {
+        let parse = |(number, entry): (usize, &[&str])| match entry {
             [from, to, by] if from.starts_with('/') && to.starts_with('/') => Ok(Diversion {
                 from: (*from).to_owned(),
                 to: (*to).to_owned(),
@@ -27,20 +27,20 @@ impl Diversions {
             _ => Err(DatabaseError::Damaged {
                 path: path.to_owned(),
                 line: 3 * number + 1,
-                why: "a diversion is two absolute paths and a package",
+                why: "a diversion must consist of two absolute paths and a package name",
             }),
         };
-        lines.chunks(3).enumerate().map(of).collect::<Result<_, _>>().map(Self)
+        lines.chunks(3).enumerate().map(parse).collect::<Result<_, _>>().map(Self)
     }
 
-    /// From where, to where, by which package.
+    /// Returns each diversion as original path, destination and diverting package.
     pub(super) fn all(&self) -> impl Iterator<Item = (&str, &str, Option<&str>)> {
-        self.0.iter().map(|one| (one.from.as_str(), one.to.as_str(), one.by.as_deref()))
+        self.0.iter().map(|diversion| (diversion.from.as_str(), diversion.to.as_str(), diversion.by.as_deref()))
     }
 
-    /// Where the file is that a package lists under this path.
+    /// Returns the actual location of the file that `package` lists as `listed`.
     pub(super) fn put(&self, listed: &str, package: &str) -> String {
-        let diverted = self.0.iter().find(|one| one.from == listed && one.by.as_deref() != Some(package));
-        diverted.map_or_else(|| listed.to_owned(), |one| one.to.clone())
+        let diverted = self.0.iter().find(|diversion| diversion.from == listed && diversion.by.as_deref() != Some(package));
+        diverted.map_or_else(|| listed.to_owned(), |diversion| diversion.to.clone())
     }
 }

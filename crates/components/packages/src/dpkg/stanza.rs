@@ -1,4 +1,4 @@
-//! `status`: one stanza for each package, fields a line each, an empty line between two.
+//! Parses `status`: one stanza per package, one field per line, with stanzas separated by an empty line.
 
 use super::Package;
 use crate::DatabaseError;
@@ -14,7 +14,7 @@ pub(super) struct Stanza {
 }
 
 impl Stanza {
-    /// If files of it may be there.
+    /// Converts the stanza to a package if its state implies that files may be installed.
     pub(super) fn package(self) -> Option<Package> {
         let state = self.status.split(' ').next_back()?;
         let has_files = !matches!(state, "" | "not-installed" | "config-files");
@@ -27,22 +27,22 @@ impl Stanza {
     }
 }
 
-/// The stanzas of a file.
+/// Parses the stanzas of a file.
 pub(super) fn read(path: &Path, text: &str) -> Result<Vec<Stanza>, DatabaseError> {
     let damaged = |line: usize, why| DatabaseError::Damaged { path: path.to_owned(), line: line + 1, why };
     let mut all = Vec::new();
-    let mut now: Option<Stanza> = None;
+    let mut current: Option<Stanza> = None;
     for (number, line) in text.lines().enumerate() {
         if line.is_empty() {
-            all.extend(now.take());
+            all.extend(current.take());
             continue;
         }
-        let stanza = now.get_or_insert_default();
+        let stanza = current.get_or_insert_default();
         if line.starts_with([' ', '\t']) {
-            continue; // goes on with the field before, none of which is read here
+            continue; // continuation line; none of the fields used here has any
         }
         let (field, value) =
-            line.split_once(':').ok_or_else(|| damaged(number, "it is no field, and goes on with none"))?;
+            line.split_once(':').ok_or_else(|| damaged(number, "not a field or a continuation line"))?;
         let value = value.trim().to_owned();
         match field.to_ascii_lowercase().as_str() {
             "package" => stanza.name = value,
@@ -52,14 +52,14 @@ pub(super) fn read(path: &Path, text: &str) -> Result<Vec<Stanza>, DatabaseError
             _ => {}
         }
     }
-    all.extend(now);
+    all.extend(current);
     if all.iter().any(|stanza| !is_name(&stanza.name)) {
-        return Err(damaged(text.lines().count(), "a stanza before it names no package"));
+        return Err(damaged(text.lines().count(), "a preceding stanza has no valid package name"));
     }
     Ok(all)
 }
 
-/// A name is a part of the name of a file, so it has to be one (Debian Policy 5.6.1).
+/// Validates a package name (Debian Policy 5.6.1). This is required because the name becomes part of file names.
 fn is_name(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))

@@ -1,4 +1,4 @@
-//! Databases that were made here, and the one of this machine beside its own tool.
+//! Tests with synthetic databases, and a comparison with `dpkg-query` on this machine's database.
 
 use super::{Dpkg, Package};
 use crate::DatabaseError;
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A root whose `/lib` leads to `/usr/lib`.
+/// Creates a root directory in which `/lib` is a symlink to `/usr/lib`.
 fn root(files: &[(&str, &str)]) -> tempfile::TempDir {
     let root = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(root.path().join("usr/lib")).unwrap();
@@ -44,12 +44,12 @@ fn read(root: &tempfile::TempDir) -> Dpkg {
     Dpkg::read(root.path()).unwrap().unwrap()
 }
 
-/// The owners of a path, in words.
+/// Formats the owners of a path.
 fn owners(dpkg: &Dpkg, path: &str) -> String {
     let path = PathBuf::from(path);
     let found = dpkg.owners(&BTreeSet::from([path.clone()])).unwrap();
-    let say = |one: &&Package| format!("{} {}", one.name, one.version);
-    found.get(&path).map(|all| all.iter().map(say).collect::<Vec<_>>().join(", ")).unwrap_or_default()
+    let describe = |package: &&Package| format!("{} {}", package.name, package.version);
+    found.get(&path).map(|all| all.iter().map(describe).collect::<Vec<_>>().join(", ")).unwrap_or_default()
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn a_file_belongs_to_who_lists_it_by_either_name_of_its_folder() {
         ("info/optionpack.list", "/.\n/usr/share/optionpack\n"),
     ]);
     let dpkg = read(&root);
-    assert_eq!(dpkg.packages().len(), 2, "of who is gone, no file is there: {:?}", dpkg.packages());
-    assert!(dpkg.packages().iter().any(|one| one.name == "optionpack" && !one.whole));
+    assert_eq!(dpkg.packages().len(), 2, "removed packages are excluded: {:?}", dpkg.packages());
+    assert!(dpkg.packages().iter().any(|package| package.name == "optionpack" && !package.whole));
     for path in ["/lib/libhelper.so.4", "/usr/lib/libhelper.so.4"] {
         assert_eq!(owners(&dpkg, path), "libhelper4 4.2-1", "{path}");
     }
@@ -133,9 +133,9 @@ fn what_cannot_be_read_is_named() {
     assert!(Dpkg::read(none.path()).unwrap().is_none(), "this system has no dpkg");
     let message = |files: &[(&str, &str)]| Dpkg::read(root(files).path()).unwrap_err().to_string();
     for (files, words) in [
-        (vec![("status", "Package: a\nrubbish\n")], "status is damaged at line 2: it is no field"),
-        (vec![("status", "Version: 1\n")], "names no package"),
-        (vec![("status", "Package: ../../etc\n")], "names no package"),
+        (vec![("status", "Package: a\nrubbish\n")], "status is damaged at line 2: not a field"),
+        (vec![("status", "Version: 1\n")], "no valid package name"),
+        (vec![("status", "Package: ../../etc\n")], "no valid package name"),
         (vec![("status", ""), ("diversions", "/a\n/b\n")], "diversions is damaged at line 1: a diversion"),
     ] {
         let message = message(&files);
@@ -153,7 +153,7 @@ fn what_cannot_be_read_is_named() {
     assert!(error.contains("libhelper4:amd64.list is damaged at line 2"), "{error}");
 }
 
-/// Beside dpkg's own word.
+/// Compares the results with those of `dpkg-query`.
 #[test]
 fn this_machine_s_dpkg_says_the_same() {
     let Some(dpkg) = Dpkg::read(Path::new("/")).unwrap() else {
@@ -164,30 +164,30 @@ fn this_machine_s_dpkg_says_the_same() {
     let paths: BTreeSet<PathBuf> = all.take(60).collect();
     let owners = dpkg.owners(&paths).unwrap();
     for path in paths {
-        // It takes paths as they are listed, by either name of the folder.
+        // `dpkg-query` matches paths as listed, so pass both forms of the directory.
         let listed = [path.clone(), Path::new("/").join(path.strip_prefix("/usr").unwrap())];
         let output = Command::new("dpkg-query").args(["--search", "--"]).args(listed).output().unwrap();
-        let said = String::from_utf8(output.stdout).unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
         let is_plain = |line: &&str| !line.starts_with("diversion ");
-        let names = said.lines().filter(is_plain).filter_map(|line| line.rsplit_once(": "));
+        let names = stdout.lines().filter(is_plain).filter_map(|line| line.rsplit_once(": "));
         let theirs: BTreeSet<&str> = names
             .flat_map(|(names, _)| names.split(", "))
             .map(|name| name.split(':').next().unwrap_or(name))
             .collect();
         let ours: BTreeSet<&str> =
-            owners.get(&path).into_iter().flatten().map(|one| one.name.as_str()).collect();
-        // Of a file that was diverted, dpkg names all who list it.
-        assert!(ours == theirs || said.contains("diversion "), "{}: {ours:?} {said}", path.display());
+            owners.get(&path).into_iter().flatten().map(|package| package.name.as_str()).collect();
+        // For a diverted file, dpkg reports every package that lists it.
+        assert!(ours == theirs || stdout.contains("diversion "), "{}: {ours:?} {stdout}", path.display());
     }
 }
 
 #[test]
 fn what_a_package_brought_is_told_from_what_was_put_over_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("lib");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("lib");
     std::fs::write(&file, "four").unwrap();
     let listed = file.to_str().unwrap().trim_start_matches('/');
-    // As md5sum(1) has it.
+    // The format of md5sum(1).
     let sums = format!("8cbad96aced40b3838dd9f07f6ef5772  {listed}\n");
     let root = root(&[
         ("status", STATUS),
@@ -195,11 +195,11 @@ fn what_a_package_brought_is_told_from_what_was_put_over_it() {
         ("info/optionpack.md5sums", &sums),
     ]);
     let dpkg = read(&root);
-    let package = dpkg.packages().iter().find(|it| it.name == "optionpack").unwrap();
+    let package = dpkg.packages().iter().find(|package| package.name == "optionpack").unwrap();
     assert_eq!(dpkg.as_packaged(&file, package), Some(true));
     std::fs::write(&file, "three").unwrap();
     assert_eq!(dpkg.as_packaged(&file, package), Some(false));
-    assert_eq!(dpkg.as_packaged(Path::new("/elsewhere"), package), None, "nothing is noted of it");
+    assert_eq!(dpkg.as_packaged(Path::new("/elsewhere"), package), None, "no checksum is recorded");
     assert!(dpkg.unpacked(package).is_some());
 }
 
@@ -219,16 +219,16 @@ fn a_diversion_is_known_by_either_name_of_its_folder() {
 #[test]
 fn a_database_that_dpkg_is_writing_is_read() {
     let root = root(&[("status", STATUS), ("updates/0000", "")]);
-    let folder = root.path().join("var/lib/dpkg/updates");
+    let dir = root.path().join("var/lib/dpkg/updates");
     std::thread::scope(|scope| {
         let (stop, writes) = std::sync::mpsc::channel::<()>();
         scope.spawn(move || {
             while writes.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty) {
                 for number in 1..50 {
-                    std::fs::write(folder.join(format!("{number:04}")), "").unwrap();
+                    std::fs::write(dir.join(format!("{number:04}")), "").unwrap();
                 }
                 for number in 1..50 {
-                    std::fs::remove_file(folder.join(format!("{number:04}"))).unwrap();
+                    std::fs::remove_file(dir.join(format!("{number:04}"))).unwrap();
                 }
             }
         });

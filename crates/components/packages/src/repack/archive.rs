@@ -1,4 +1,4 @@
-//! The package file while it is written: beside its place, and put there when it is whole.
+//! Writes a package to a temporary file, and renames the file into place when it is complete.
 
 use super::RepackError;
 use crate::deb::{MAGIC, begin, member};
@@ -11,34 +11,34 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use tar::{EntryType, Header};
 
-/// ar(5) has ten digits for the length of a member.
+/// The length field of an ar(5) member has ten digits.
 const LENGTH_MAX: u64 = 9_999_999_999;
 
-/// Read and written at once.
+/// Size of the read and write buffers, in bytes.
 const CHUNK: usize = 128 << 10;
 
 pub(super) struct Archive {
     path: PathBuf,
     fresh: PathBuf,
     tar: tar::Builder<BufWriter<File>>,
-    /// Where the header of the files' archive is: their length is known at the end.
+    /// Offset of the `data.tar` member header, which is rewritten once the length is known.
     header: u64,
-    /// Files with several names, by device and number: the name that is already in it.
+    /// The first archived path of each hard-linked file, by device and inode number.
     known: HashMap<(u64, u64), PathBuf>,
 }
 
 impl Archive {
-    /// One with a control file, and others beside it: name and where it is.
+    /// Starts a package with the control file `control` and further control files, given as name and source path.
     pub(super) fn create(
         path: &Path,
         control: &str,
         others: &[(String, PathBuf)],
     ) -> Result<Self, RepackError> {
         let control = control_archive(control, others)?;
-        let fresh = path.with_extension("deb-new");
-        let unwritable = |source| RepackError::Unwritable { path: fresh.clone(), source };
-        // It may hold what only root may read.
-        let open = File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh);
+        let temp_path = path.with_extension("deb-new");
+        let unwritable = |source| RepackError::Unwritable { path: temp_path.clone(), source };
+        // The package can contain files that only root may read.
+        let open = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path);
         let mut out = BufWriter::with_capacity(CHUNK, open.map_err(unwritable)?);
         let begun = out.write_all(MAGIC).and_then(|()| {
             member(&mut out, "debian-binary", b"2.0\n")?;
@@ -48,60 +48,61 @@ impl Archive {
         });
         let header = begun.map_err(unwritable)?;
         let (path, tar) = (path.to_owned(), tar::Builder::new(out));
-        Ok(Self { path, fresh, tar, header, known: HashMap::new() })
+        Ok(Self { path, fresh: temp_path, tar, header, known: HashMap::new() })
     }
 
-    pub(super) fn folder(&mut self, listed: &Path, found: &Metadata) -> Result<(), RepackError> {
-        let mut header = header(found, EntryType::Directory, 0);
+    pub(super) fn folder(&mut self, listed: &Path, metadata: &Metadata) -> Result<(), RepackError> {
+        let mut header = header(metadata, EntryType::Directory, 0);
         let done = self.tar.append_data(&mut header, below(listed), io::empty());
         done.map_err(|source| self.unwritable(source))
     }
 
-    pub(super) fn link(&mut self, listed: &Path, there: &Path, found: &Metadata) -> Result<(), RepackError> {
-        let to = there.read_link();
-        let to = to.map_err(|source| RepackError::Unreadable { path: there.to_owned(), source })?;
-        self.leads_to(listed, header(found, EntryType::Symlink, 0), &to)
+    pub(super) fn link(&mut self, listed: &Path, disk_path: &Path, metadata: &Metadata) -> Result<(), RepackError> {
+        let to = disk_path.read_link();
+        let to = to.map_err(|source| RepackError::Unreadable { path: disk_path.to_owned(), source })?;
+        self.leads_to(listed, header(metadata, EntryType::Symlink, 0), &to)
     }
 
-    /// False: it does not have that checksum, or changes while it is read. Then this archive is of no use.
+    /// Appends a regular file. Returns `false` if it does not match `sum` or shrinks while it is read; the archive
+    /// must then be discarded.
     pub(super) fn file(
         &mut self,
         listed: &Path,
-        there: &Path,
-        found: &Metadata,
+        disk_path: &Path,
+        metadata: &Metadata,
         sum: Option<&str>,
     ) -> Result<bool, RepackError> {
-        if found.nlink() > 1 {
-            let id = (found.dev(), found.ino());
+        if metadata.nlink() > 1 {
+            let id = (metadata.dev(), metadata.ino());
             if let Some(other) = self.known.get(&id).cloned() {
-                return self.leads_to(listed, header(found, EntryType::Link, 0), &other).map(|()| true);
+                return self.leads_to(listed, header(metadata, EntryType::Link, 0), &other).map(|()| true);
             }
             self.known.insert(id, below(listed).to_owned());
         }
-        let unreadable = |source| RepackError::Unreadable { path: there.to_owned(), source };
-        let file = BufReader::with_capacity(CHUNK, File::open(there).map_err(unreadable)?);
-        let mut reader = Summed { inner: file.take(found.len()), digest: Md5::new(), error: None };
-        let mut header = header(found, EntryType::Regular, found.len());
+        let unreadable = |source| RepackError::Unreadable { path: disk_path.to_owned(), source };
+        let file = BufReader::with_capacity(CHUNK, File::open(disk_path).map_err(unreadable)?);
+        let mut reader = Summed { inner: file.take(metadata.len()), digest: Md5::new(), error: None };
+        let mut header = header(metadata, EntryType::Regular, metadata.len());
         let done = self.tar.append_data(&mut header, below(listed), &mut reader);
         if let Some(source) = reader.error {
             return Err(unreadable(source));
         }
         done.map_err(|source| self.unwritable(source))?;
-        let is_whole = reader.inner.limit() == 0;
-        Ok(is_whole && sum.is_none_or(|sum| sum == crate::dpkg::hexadecimal(reader.digest)))
+        let is_complete = reader.inner.limit() == 0;
+        Ok(is_complete && sum.is_none_or(|sum| sum == crate::dpkg::hexadecimal(reader.digest)))
     }
 
-    /// An entry that only names something else. What a link says is kept to the letter.
+    /// Appends a symlink or hard link entry, preserving the target byte for byte.
     fn leads_to(&mut self, listed: &Path, mut header: Header, to: &Path) -> Result<(), RepackError> {
         let done = match header.set_link_name_literal(to.as_os_str().as_encoded_bytes()) {
             Ok(()) => self.tar.append_data(&mut header, below(listed), io::empty()),
-            // It has no room in the header.
+            // The target is too long for the header.
             Err(_) => self.tar.append_link(&mut header, below(listed), to),
         };
         done.map_err(|source| self.unwritable(source))
     }
 
-    /// Puts it into its place.
+    /// Completes the package and renames it into place.
     pub(super) fn finish(mut self) -> Result<(), RepackError> {
         self.close().map_err(|source| self.unwritable(source))
     }
@@ -115,13 +116,13 @@ impl Archive {
         begin(&mut empty, "data.tar", 0)?;
         let length = end - header - empty.len() as u64;
         if length > LENGTH_MAX {
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "a package has room for 9 GiB"));
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the package exceeds the limit of 9 GiB"));
         }
         begin(out, "data.tar", length)?;
         out.flush()?;
         out.get_ref().sync_all()?;
         std::fs::rename(&self.fresh, &self.path)?;
-        self.path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        self.path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
     fn unwritable(&self, source: io::Error) -> RepackError {
@@ -131,17 +132,17 @@ impl Archive {
 
 impl Drop for Archive {
     fn drop(&mut self) {
-        // It is gone if it was put into its place.
+        // After a successful rename, the temporary file no longer exists.
         let _ = std::fs::remove_file(&self.fresh);
     }
 }
 
-/// Whether a file has this checksum, as far as it can be read.
+/// Returns whether a file is readable and has the checksum `sum`.
 pub(super) fn has_sum(file: &Path, sum: &str) -> bool {
-    checksum(file).is_ok_and(|found| found == sum)
+    checksum(file).is_ok_and(|actual| actual == sum)
 }
 
-/// Some kilobytes, so it is made in memory.
+/// Builds `control.tar` in memory; it is only a few kilobytes.
 fn control_archive(control: &str, others: &[(String, PathBuf)]) -> Result<Vec<u8>, RepackError> {
     let mut archive = tar::Builder::new(Vec::new());
     let mut add = |name: &str, mode, bytes: &[u8]| {
@@ -160,18 +161,18 @@ fn control_archive(control: &str, others: &[(String, PathBuf)]) -> Result<Vec<u8
     archive.into_inner().map_err(|source| in_memory(Path::new("control"), source))
 }
 
-fn header(found: &Metadata, kind: EntryType, size: u64) -> Header {
+fn header(metadata: &Metadata, kind: EntryType, size: u64) -> Header {
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
     header.set_size(size);
-    header.set_mode(found.mode() & 0o7777);
-    header.set_uid(found.uid().into());
-    header.set_gid(found.gid().into());
-    header.set_mtime(u64::try_from(found.mtime()).unwrap_or(0));
+    header.set_mode(metadata.mode() & 0o7777);
+    header.set_uid(metadata.uid().into());
+    header.set_gid(metadata.gid().into());
+    header.set_mtime(u64::try_from(metadata.mtime()).unwrap_or(0));
     header
 }
 
-/// A path as archives have it. The root itself is `./` there, and `/.` in dpkg's lists.
+/// Converts a listed path to its form in the archive. The root is `./` in archives and `/.` in dpkg's lists.
 fn below(listed: &Path) -> &Path {
     match listed.strip_prefix("/") {
         Ok(path) if !path.as_os_str().is_empty() => path,
@@ -179,7 +180,7 @@ fn below(listed: &Path) -> &Path {
     }
 }
 
-/// Notes what goes through it, and whether reading or writing failed.
+/// Computes the MD5 checksum of the data read, and records read errors to distinguish them from write errors.
 struct Summed<R> {
     inner: R,
     digest: Md5,

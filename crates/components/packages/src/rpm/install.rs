@@ -1,14 +1,14 @@
-//! Package files installed by rpm itself, unattended.
+//! Installs package files by running rpm unattended.
 //!
-//! | Here | Because |
+//! | Setting | Reason |
 //! |---|---|
-//! | `--oldpackage`, `--replacepkgs` | an older version, or the same one again, is as good as any |
-//! | nothing like `--nodeps` or `--replacefiles` | a package that does not fit is refused before anything is changed |
-//! | `--nosignature` | rpm 6 refuses packages without a signature; these are parts of a bundle, whose signature was checked |
-//! | kernels with `--install` | `--upgrade` would remove all other kernels, the running one's modules too |
-//! | no lock | rpm has one, and waits for whoever has it, until the deadline |
+//! | `--oldpackage`, `--replacepkgs` | Downgrades and reinstallations are allowed. |
+//! | no `--nodeps` or `--replacefiles` | An incompatible package is refused before anything is changed. |
+//! | `--nosignature` | rpm 6 refuses unsigned packages; these come from a bundle whose signature was verified. |
+//! | `--install` for kernels | `--upgrade` would remove all other kernels, including the running kernel's modules. |
+//! | no lock | rpm takes its own lock and waits for it until the timeout. |
 //!
-//! Configuration files that an administrator has changed stay as rpm's rules say (`%config`).
+//! Modified configuration files are handled by rpm's own rules (`%config`).
 
 use super::Rpm;
 use crate::unattended::{self, Ran, names};
@@ -17,69 +17,70 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-/// The reasons for which packages are not installed, with the end of rpm's output.
+/// An error in installing packages, with the last lines of rpm's output.
 #[derive(Debug, thiserror::Error)]
 pub enum RpmInstallError {
-    /// There is no rpm, or no process can be started.
+    /// rpm is not installed, or its process could not be started.
     #[error("cannot run rpm: {0}")]
     Start(#[source] io::Error),
-    /// rpm said no, or a script of a package failed.
+    /// rpm refused the installation, or a scriptlet failed.
     #[error(
-        "rpm could not install {what} ({status}); `rpm --verify --all` says what is not whole. It said:\n{said}"
+        "rpm could not install {what} ({status}); run `rpm --verify --all` to find incomplete packages. \
+         Output:\n{output}"
     )]
     Failed {
         /// The package files.
         what: String,
-        /// How it ended.
+        /// The exit status.
         status: ExitStatus,
-        /// Its last lines.
-        said: String,
+        /// The last lines of output.
+        output: String,
     },
-    /// It took too long, and was ended with all that it had started.
+    /// The installation timed out, and rpm and its child processes were stopped.
     #[error(
-        "installing {what} was not done after {} s, and was ended; `rpm --verify --all` says what is not whole. It \
-         said:\n{said}",
+        "installation of {what} timed out after {} s and was aborted; run `rpm --verify --all` to find incomplete \
+         packages. Output:\n{output}",
         after.as_secs()
     )]
     TooLong {
         /// The package files.
         what: String,
-        /// How long it had.
+        /// The timeout.
         after: Duration,
-        /// Its last lines.
-        said: String,
+        /// The last lines of output.
+        output: String,
     },
 }
 
 impl Rpm {
-    /// Installs these files, all in one run, so that they may need each other.
+    /// Installs the package files together, so that they can depend on each other. Kernels follow in a second run.
     ///
     /// # Errors
-    /// [`RpmInstallError`]. Then some of them may be installed: [`Rpm::installed`] tells.
-    pub fn install(&self, packages: &[PathBuf], deadline: Duration) -> Result<(), RpmInstallError> {
+    /// After an error, some of the packages may be installed; check with [`Rpm::installed`].
+    pub fn install(&self, packages: &[PathBuf], timeout: Duration) -> Result<(), RpmInstallError> {
         let (kernels, others): (Vec<_>, Vec<_>) =
             packages.iter().cloned().partition(|file| self.is_side_by_side(file));
-        // Kernels need firmware and tools of their time, which are among the others.
-        self.install_with("--upgrade", &others, deadline)?;
-        self.install_with("--install", &kernels, deadline)
+        // Install the other packages first, because kernels need matching firmware and tools.
+        self.install_with("--upgrade", &others, timeout)?;
+        self.install_with("--install", &kernels, timeout)
     }
 
     fn install_with(
         &self,
         mode: &str,
         packages: &[PathBuf],
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<(), RpmInstallError> {
         if packages.is_empty() {
             return Ok(());
         }
         let what = names(packages);
-        let ran = unattended::run(self.install_command(mode, packages), deadline);
-        let Ran { status, said } = ran.map_err(RpmInstallError::Start)?;
+        let outcome = unattended::run(self.install_command(mode, packages), timeout);
+        let Ran { status, output } = outcome.map_err(RpmInstallError::Start)?;
         match status {
-            None => Err(RpmInstallError::TooLong { what, after: deadline, said: unattended::last(&said) }),
+            None => Err(RpmInstallError::TooLong { what, after: timeout, output: unattended::last(&output) }),
             Some(status) if !status.success() => {
-                Err(RpmInstallError::Failed { what, status, said: unattended::last(&said) })
+                Err(RpmInstallError::Failed { what, status, output: unattended::last(&output) })
             }
             Some(_) => Ok(()),
         }

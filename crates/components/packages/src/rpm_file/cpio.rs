@@ -1,12 +1,12 @@
-//! The payload: an archive of cpio(5) in the form `newc`, or in rpm's own short one, which has no room for what the header
-//! says anyway.
+//! Reads the payload: a cpio(5) archive in `newc` format, or in rpm's stripped format, which omits the metadata that
+//! the header already has.
 
 use std::ffi::OsString;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::PathBuf;
 
-/// A path that Linux takes, and `./` before it.
+/// The maximum Linux path length plus the prefix `./`.
 const NAME_MAX: u64 = 4_098;
 
 const END: &[u8] = b"TRAILER!!!";
@@ -14,24 +14,24 @@ const END: &[u8] = b"TRAILER!!!";
 /// The name of an archive's member.
 pub(super) enum Name {
     Path(PathBuf),
-    /// By its place in the header.
+    /// The member's index in the header's file list.
     Number(usize),
 }
 
-/// An archive, of which one member after the other is read.
+/// A sequential reader of archive members.
 pub(super) struct Cpio<R> {
     from: R,
-    /// What is left of the present member; nothing: only the header knows its length.
+    /// Unread bytes of the current member; `None` if only the header has its length.
     left: Option<u64>,
-    /// What is behind it.
+    /// Padding bytes after the current member.
     filled: u64,
 }
 
 fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "its payload is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "the payload is damaged")
 }
 
-/// Members begin at multiples of four.
+/// Returns the padding after `length` bytes. Members are aligned to four bytes.
 fn filled(length: u64) -> u64 {
     length.next_multiple_of(4) - length
 }
@@ -41,19 +41,19 @@ impl<R: Read> Cpio<R> {
         Self { from, left: Some(0), filled: 0 }
     }
 
-    /// What is left of the present member.
+    /// Returns the number of unread bytes of the current member.
     pub(super) fn left(&self) -> u64 {
         self.left.unwrap_or(0)
     }
 
-    /// How many bytes the present member has, if the archive does not say it.
+    /// Sets the length of the current member, unless the archive has specified it.
     pub(super) fn comes(&mut self, length: u64) {
         if self.left.is_none() {
             (self.left, self.filled) = (Some(length), filled(length));
         }
     }
 
-    /// Passes over what is left of a member, to the next one.
+    /// Skips the rest of the current member and returns the name of the next one; `None` at the end of the archive.
     pub(super) fn next(&mut self) -> io::Result<Option<Name>> {
         self.skip(self.left().checked_add(self.filled).ok_or_else(damaged)?)?;
         let magic = self.bytes(6)?;
@@ -92,7 +92,7 @@ impl<R: Read> Cpio<R> {
         if bytes.len() as u64 == length { Ok(bytes) } else { Err(damaged()) }
     }
 
-    /// Eight digits.
+    /// Reads a field of eight hexadecimal digits.
     fn number(&mut self) -> io::Result<u64> {
         let bytes = self.bytes(8)?;
         let text = std::str::from_utf8(&bytes).ok().filter(|text| !text.starts_with('+'));
@@ -100,13 +100,13 @@ impl<R: Read> Cpio<R> {
     }
 }
 
-/// What the present member holds.
+/// Reads the content of the current member.
 impl<R: Read> Read for Cpio<R> {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let left = self.left();
-        let most = usize::try_from(left).unwrap_or(usize::MAX).min(to.len());
-        let length = self.from.read(&mut to[..most])?;
-        if length == 0 && most > 0 {
+        let max_bytes = usize::try_from(left).unwrap_or(usize::MAX).min(buffer.len());
+        let length = self.from.read(&mut buffer[..max_bytes])?;
+        if length == 0 && max_bytes > 0 {
             return Err(damaged());
         }
         self.left = Some(left - length as u64);

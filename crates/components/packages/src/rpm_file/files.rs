@@ -1,4 +1,4 @@
-//! The files of an rpm header: parallel lists, one for every property.
+//! Parses the file list of an rpm header, which is stored as one parallel array per property.
 
 use super::header::Header;
 use crate::System;
@@ -10,10 +10,10 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-/// All paths together: each may name a long folder that is there once.
+/// Maximum total length of all paths, in bytes. Many paths can share one long directory name that is stored once.
 const PATHS_MAX: usize = 128 << 20;
 
-/// Names of the lists (`rpmtag.h`).
+/// Tags of the arrays (`rpmtag.h`).
 mod tag {
     pub(super) const SIZES: u32 = 1028;
     pub(super) const LONG_SIZES: u32 = 5008;
@@ -29,30 +29,30 @@ mod tag {
     pub(super) const FOLDERS: u32 = 1118;
 }
 
-/// Device and number: files of which they are the same are one, with several names.
+/// Device and inode number. Files with equal values are hard links to the same file.
 pub(super) type Inode = (u64, u64);
 
 /// The kind of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Kind {
     File,
-    /// A link to there, as it is written.
+    /// A symlink, with its literal target.
     Link(String),
-    /// A folder, a device, …
+    /// A directory, device or other special file.
     Other,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Noted {
-    /// Nothing: it leads out of the system.
+    /// `None` if the path contains `..`.
     pub(super) path: Option<PathBuf>,
     pub(super) kind: Kind,
     pub(super) size: u64,
-    /// So many bytes the payload has for it: a file with several names comes with the last of them.
+    /// The file's length in the payload. Of several hard links, only the last carries the content.
     pub(super) comes: u64,
     pub(super) inode: Inode,
     pub(super) is_configuration: bool,
-    /// It belongs to the package, and is not brought by it.
+    /// The package owns the file but does not contain it (`%ghost`).
     pub(super) is_ghost: bool,
     mode: u32,
     user: String,
@@ -60,10 +60,10 @@ pub(super) struct Noted {
 }
 
 impl Noted {
-    /// Who may do what with it on that system.
+    /// Returns the file's mode and its numeric owner on `system`.
     ///
     /// # Errors
-    /// [`ArchiveError::Ownerless`]
+    /// Returns [`ArchiveError::UnknownOwner`] if the user or group does not exist.
     pub(super) fn owned(&self, system: &System) -> Result<Owned, ArchiveError> {
         let unknown = |kind, name: &str| ArchiveError::Ownerless {
             path: self.path.clone().unwrap_or_default(),
@@ -76,7 +76,7 @@ impl Noted {
     }
 }
 
-/// The lists of a header. A list that is shorter than that of names is damaged.
+/// The parallel arrays of a header. An array shorter than the array of names means that the header is damaged.
 struct Lists<'h> {
     folders: Vec<&'h [u8]>,
     folder_of: Vec<u64>,
@@ -90,7 +90,7 @@ struct Lists<'h> {
     links: Vec<&'h [u8]>,
 }
 
-/// All files that a header names.
+/// Parses all files listed in a header.
 pub(super) fn read(header: &Header) -> Result<Vec<Noted>, ArchiveError> {
     let names = header.texts(tag::NAMES)?;
     let long = header.numbers(tag::LONG_SIZES)?;
@@ -107,9 +107,9 @@ pub(super) fn read(header: &Header) -> Result<Vec<Noted>, ArchiveError> {
         links: header.texts(tag::LINKS)?,
     };
     let (mut files, mut length) = (Vec::new(), 0);
-    for (at, name) in names.into_iter().enumerate() {
-        let damaged = ArchiveError::NotAnRpm("what it says of its files is damaged");
-        let file = lists.file(at, name).ok_or(damaged)?;
+    for (index, name) in names.into_iter().enumerate() {
+        let damaged = ArchiveError::NotAnRpm("the file list is damaged");
+        let file = lists.file(index, name).ok_or(damaged)?;
         length += file.path.as_ref().map_or(0, |path| path.as_os_str().len());
         if length > PATHS_MAX {
             return Err(ArchiveError::TooLarge { what: "paths", most: PATHS_MAX as u64 });
@@ -121,22 +121,22 @@ pub(super) fn read(header: &Header) -> Result<Vec<Noted>, ArchiveError> {
 }
 
 impl Lists<'_> {
-    fn file(&self, at: usize, name: &[u8]) -> Option<Noted> {
-        let folder = self.folders.get(usize::try_from(*self.folder_of.get(at)?).ok()?)?;
-        let text = |list: &[&[u8]]| Some(String::from_utf8_lossy(list.get(at)?).into_owned());
-        let (mode, size) = (*self.modes.get(at)?, *self.sizes.get(at)?);
-        let flags = self.flags.get(at).copied().unwrap_or(0);
+    fn file(&self, index: usize, name: &[u8]) -> Option<Noted> {
+        let dir = self.folders.get(usize::try_from(*self.folder_of.get(index)?).ok()?)?;
+        let text = |list: &[&[u8]]| Some(String::from_utf8_lossy(list.get(index)?).into_owned());
+        let (mode, size) = (*self.modes.get(index)?, *self.sizes.get(index)?);
+        let flags = self.flags.get(index).copied().unwrap_or(0);
         let kind = match mode & 0o170_000 {
             0o100_000 => Kind::File,
             0o120_000 => Kind::Link(text(&self.links)?),
             _ => Kind::Other,
         };
         Some(Noted {
-            path: inside(Path::new(OsStr::from_bytes(&[folder, name].concat()))),
+            path: inside(Path::new(OsStr::from_bytes(&[dir, name].concat()))),
             comes: if kind == Kind::Other { 0 } else { size },
             kind,
             size,
-            inode: (*self.devices.get(at)?, *self.inodes.get(at)?),
+            inode: (*self.devices.get(index)?, *self.inodes.get(index)?),
             is_configuration: flags & CONFIGURATION != 0,
             is_ghost: flags & GHOST != 0,
             mode: (mode & 0o7777) as u32,
@@ -146,14 +146,14 @@ impl Lists<'_> {
     }
 }
 
-/// Of names of one file all but the last come with nothing.
+/// Sets the payload length to zero for all hard links to a file except the last.
 fn come_once(files: &mut [Noted]) {
     let mut last: BTreeMap<Inode, usize> = BTreeMap::new();
-    for at in 0..files.len() {
-        if files[at].kind != Kind::File || files[at].is_ghost {
+    for index in 0..files.len() {
+        if files[index].kind != Kind::File || files[index].is_ghost {
             continue;
         }
-        if let Some(before) = last.insert(files[at].inode, at) {
+        if let Some(before) = last.insert(files[index].inode, index) {
             files[before].comes = 0;
         }
     }

@@ -1,26 +1,26 @@
-//! A header of rpm: a list of named values, and the bytes that they are in. All numbers begin with their greatest byte.
+//! Parses an rpm header: an index of tagged values, followed by their data. All numbers are big-endian.
 
 use crate::archive::ArchiveError;
 use std::io::{self, Read};
 
 const MAGIC: [u8; 4] = [0x8e, 0xad, 0xe8, 0x01];
 
-/// What comes before the list: the magic, four bytes of nothing, how many values, how many bytes.
+/// Length of the preamble: the magic number, four reserved bytes, the number of values, and the data length.
 const INTRO: usize = 16;
 
-/// Name, kind, place and count of a value.
+/// Length of an index entry: tag, type, offset and count.
 const ENTRY: usize = 16;
 
-/// rpm itself takes no more values.
+/// Maximum number of values; rpm has the same limit.
 const VALUES_MAX: u64 = 65_535;
 
-/// All of the bytes. Of the richest packages, with 100,000 files, they are some 20 MiB.
+/// Maximum data length. The largest packages, with 100,000 files, need about 20 MiB.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// One list of texts. More files has no package.
+/// Maximum number of strings in one array. No package has more files.
 const TEXTS_MAX: usize = 500_000;
 
-const DAMAGED: ArchiveError = ArchiveError::NotAnRpm("a header in it is damaged");
+const DAMAGED: ArchiveError = ArchiveError::NotAnRpm("a header is damaged");
 
 #[derive(Debug)]
 pub(super) struct Header {
@@ -36,11 +36,11 @@ struct Value {
     count: usize,
 }
 
-/// So many bytes.
+/// Reads exactly `N` bytes.
 pub(super) fn exactly<const N: usize>(file: &mut impl Read) -> Result<[u8; N], ArchiveError> {
     let mut bytes = [0; N];
     file.read_exact(&mut bytes).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => ArchiveError::NotAnRpm("it is cut off"),
+        io::ErrorKind::UnexpectedEof => ArchiveError::NotAnRpm("the file is truncated"),
         _ => ArchiveError::Unreadable(error),
     })?;
     Ok(bytes)
@@ -50,11 +50,11 @@ fn number(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// So many bytes, none of which is believed to be there before it is.
+/// Reads exactly `length` bytes. Does not preallocate, because `length` is untrusted.
 fn some(file: &mut impl Read, length: u64) -> Result<Vec<u8>, ArchiveError> {
     let mut bytes = Vec::new();
     file.take(length).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 == length { Ok(bytes) } else { Err(ArchiveError::NotAnRpm("it is cut off")) }
+    if bytes.len() as u64 == length { Ok(bytes) } else { Err(ArchiveError::NotAnRpm("the file is truncated")) }
 }
 
 impl Header {
@@ -77,13 +77,13 @@ impl Header {
         Ok(Self { values: list.chunks_exact(ENTRY).map(value).collect(), bytes: some(file, length)? })
     }
 
-    /// How many bytes it took.
+    /// Returns the encoded length of the header, in bytes.
     pub(super) fn length(&self) -> usize {
         INTRO + self.values.len() * ENTRY + self.bytes.len()
     }
 
-    /// The bytes from where a value begins. One that is there twice would be read in one way here, and in another by
-    /// rpm.
+    /// Returns the index entry for `tag` and the data from its offset onwards. Rejects duplicate tags, because rpm
+    /// might use a different entry than this parser.
     fn value(&self, tag: u32) -> Result<Option<(Value, &[u8])>, ArchiveError> {
         let mut values = self.values.iter().filter(|value| value.tag == tag);
         let Some(value) = values.next() else { return Ok(None) };
@@ -91,10 +91,10 @@ impl Header {
         bytes.map(|bytes| Some((*value, bytes))).ok_or(DAMAGED)
     }
 
-    /// Texts, each up to a zero; none, if there is no such value.
+    /// Returns the NUL-terminated strings of `tag`; empty if the tag is absent.
     pub(super) fn texts(&self, tag: u32) -> Result<Vec<&[u8]>, ArchiveError> {
         let Some((value, mut bytes)) = self.value(tag)? else { return Ok(Vec::new()) };
-        // A text, a list of them, and one in several languages.
+        // The types STRING, STRING_ARRAY and I18NSTRING.
         if !matches!(value.kind, 6 | 8 | 9) {
             return Err(DAMAGED);
         }
@@ -110,13 +110,13 @@ impl Header {
         Ok(texts)
     }
 
-    /// A text.
+    /// Returns the first string of `tag`.
     pub(super) fn text(&self, tag: u32) -> Result<Option<&str>, ArchiveError> {
         let texts = self.texts(tag)?;
         texts.first().map(|text| std::str::from_utf8(text).map_err(|_| DAMAGED)).transpose()
     }
 
-    /// Numbers, whatever their width; none, if there is no such value.
+    /// Returns the integers of `tag`, of any width; empty if the tag is absent.
     pub(super) fn numbers(&self, tag: u32) -> Result<Vec<u64>, ArchiveError> {
         let Some((value, bytes)) = self.value(tag)? else { return Ok(Vec::new()) };
         let width = match value.kind {

@@ -1,4 +1,4 @@
-//! Packages that rpmbuild made, and what becomes of them when somebody changes a byte, or writes one by hand.
+//! Tests with packages built by rpmbuild, corrupted copies of them, and synthetic packages.
 
 // needs-packages: rpm
 
@@ -13,7 +13,7 @@ const SPEC: &str = "Name: helper\nEpoch: 2\nVersion: 4.0\nRelease: 1\nSummary: x
                     %attr(4755,mail,mail) /opt/helper/empty\n/opt/helper/same\n%config(noreplace) /etc/helper.conf\n\
                     %ghost /var/log/helper\n";
 
-/// A package, compressed in this way (`%_binary_payload`); nothing, and SKIPPED, where there is no rpmbuild.
+/// Builds a package with the given `%_binary_payload`. Prints SKIPPED and returns `None` if rpmbuild is missing.
 fn built(compression: &str) -> Option<Vec<u8>> {
     if Command::new("rpmbuild").arg("--version").stdout(Stdio::null()).status().is_err() {
         eprintln!("SKIPPED: rpmbuild is not installed");
@@ -34,7 +34,7 @@ fn built(compression: &str) -> Option<Vec<u8>> {
     Some(std::fs::read(work.path().join("RPMS/noarch/helper-4.0-1.noarch.rpm")).unwrap())
 }
 
-/// A system with a user and group `mail`.
+/// Returns a system with a user and a group `mail`.
 fn system() -> System {
     let root = tempfile::tempdir().unwrap();
     std::fs::create_dir(root.path().join("etc")).unwrap();
@@ -43,12 +43,12 @@ fn system() -> System {
     System::read(root.path())
 }
 
-/// All files, a line for each.
+/// Lists all files of a package, one per line.
 fn listed(bytes: &[u8], system: &System) -> Result<Vec<String>, ArchiveError> {
     let file = &mut Cursor::new(bytes);
     let mut lines = Vec::new();
     RpmFile::read(file)?.each(file, system, 1 << 20, |path, Owned { mode, uid, gid }, entry| {
-        let holds = match entry {
+        let content = match entry {
             Entry::File(from) => {
                 let mut text = String::new();
                 from.read_to_string(&mut text)?;
@@ -57,7 +57,7 @@ fn listed(bytes: &[u8], system: &System) -> Result<Vec<String>, ArchiveError> {
             Entry::Link(target) => format!("-> {target}"),
             Entry::SameAs(other) => format!("= {}", other.display()),
         };
-        lines.push(format!("{} {mode:o} {uid}:{gid} {holds}", path.display()));
+        lines.push(format!("{} {mode:o} {uid}:{gid} {content}", path.display()));
         Ok(())
     })?;
     lines.sort();
@@ -77,8 +77,8 @@ fn whatever_rpmbuild_writes_is_read_in_every_compression() {
     for compression in ["w.ufdio", "w9.gzdio", "w2.xzdio", "w19.zstdio"] {
         let Some(bytes) = built(compression) else { return };
         let rpm = RpmFile::read(&mut Cursor::new(&bytes)).unwrap();
-        let said = (rpm.name.as_str(), rpm.version.as_str(), rpm.architecture.as_str());
-        assert_eq!(said, ("helper", "2:4.0-1", "noarch"), "{compression}");
+        let metadata = (rpm.name.as_str(), rpm.version.as_str(), rpm.architecture.as_str());
+        assert_eq!(metadata, ("helper", "2:4.0-1", "noarch"), "{compression}");
         assert_eq!(rpm.configuration, BTreeSet::from([PathBuf::from("/etc/helper.conf")]));
         assert!(rpm.paths().all(|path| !path.starts_with("/var/log")) && rpm.paths().count() == 5);
         assert_eq!(listed(&bytes, &system()).unwrap(), FILES, "{compression}");
@@ -93,9 +93,9 @@ fn an_owner_whom_the_system_does_not_know_is_told() {
     assert!(error.contains("useradd --system mail"), "{error}");
 }
 
-/// Where the payload begins that is not compressed, and each member of it: name, where its content is, its length.
+/// Returns the name, content offset and length of each member of an uncompressed payload.
 fn members(bytes: &[u8]) -> Vec<(String, usize, usize)> {
-    let (mut at, mut members) = (bytes.windows(6).position(|it| it == b"070701").unwrap(), Vec::new());
+    let (mut at, mut members) = (bytes.windows(6).position(|window| window == b"070701").unwrap(), Vec::new());
     loop {
         let field = |number: usize| {
             let text = std::str::from_utf8(&bytes[at + 6 + 8 * number..][..8]).unwrap();
@@ -112,7 +112,7 @@ fn members(bytes: &[u8]) -> Vec<(String, usize, usize)> {
     }
 }
 
-/// Packages with a file of 4 GiB and more, and all of rpm 6, have no names in their payload.
+/// Packages with a file of 4 GiB or more, and all rpm 6 packages, have no names in their payload.
 #[test]
 fn the_short_form_of_the_payload_is_read_too() {
     let Some(bytes) = built("w.ufdio") else { return };
@@ -137,10 +137,10 @@ fn what_differs_from_its_header_is_refused() {
     let Some(bytes) = built("w.ufdio") else { return };
     let refused = |old: &[u8], new: &[u8]| {
         let mut changed = bytes.clone();
-        let at = changed.windows(old.len()).rposition(|it| it == old).unwrap();
+        let at = changed.windows(old.len()).rposition(|window| window == old).unwrap();
         changed[at..at + new.len()].copy_from_slice(new);
         let error = listed(&changed, &system()).unwrap_err().to_string();
-        assert!(error.contains("other files than its header says"), "{error}");
+        assert!(error.contains("the payload does not match the header"), "{error}");
     };
     refused(b"./opt/helper/lib\0", b"./opt/helper/lob\0");
     refused(b"./opt/helper/empty\0", b"./opt/helper/same\0");
@@ -165,9 +165,9 @@ fn whatever_is_cut_off_or_flipped_is_read_or_refused() {
     let system = system();
     for compression in ["w.ufdio", "w9.gzdio", "w2.xzdio", "w19.zstdio"] {
         let Some(bytes) = built(compression) else { return };
-        // Behind the last file there is a checksum, which says nothing that a bundle's own does not.
+        // Only a checksum follows the last file, and the bundle's own checksum makes it redundant.
         for length in (0..bytes.len() - 200).step_by(7) {
-            assert!(listed(&bytes[..length], &system).is_err(), "{compression}: of {length} bytes");
+            assert!(listed(&bytes[..length], &system).is_err(), "{compression}: truncated to {length} bytes");
         }
         for at in (0..bytes.len()).step_by(5) {
             let mut changed = bytes.clone();
@@ -177,7 +177,7 @@ fn whatever_is_cut_off_or_flipped_is_read_or_refused() {
     }
 }
 
-/// A header of these values: name, kind, count, bytes.
+/// Builds a header from values given as tag, type, count and data.
 fn header(values: &[(u32, u32, u32, &[u8])]) -> Vec<u8> {
     let (mut list, mut bytes) = (Vec::new(), Vec::new());
     for (tag, kind, count, value) in values {
@@ -200,21 +200,21 @@ fn package(values: &[(u32, u32, u32, &[u8])]) -> Vec<u8> {
 fn what_is_none_is_refused_with_the_reason() {
     let named: [(u32, u32, u32, &[u8]); 3] =
         [(tag::NAME, 6, 1, b"x\0"), (tag::VERSION, 6, 1, b"1\0"), (tag::RELEASE, 6, 1, b"2\0")];
-    let read = |bytes: &[u8]| RpmFile::read(&mut Cursor::new(bytes)).map(|it| (it.version, it.architecture));
+    let read = |bytes: &[u8]| RpmFile::read(&mut Cursor::new(bytes)).map(|rpm| (rpm.version, rpm.architecture));
     assert_eq!(read(&package(&named)).unwrap(), ("1-2".to_owned(), "noarch".to_owned()));
-    let why =
+    let error =
         |more: &[(u32, u32, u32, &[u8])]| read(&package(&[&named, more].concat())).unwrap_err().to_string();
-    assert!(read(&package(&[])).unwrap_err().to_string().contains("names no package"));
-    assert!(why(&[named[0]]).contains("damaged"), "a name that is there twice");
-    assert!(why(&[(tag::EPOCH, 4, u32::MAX, b"")]).contains("damaged"));
-    assert!(why(&[(tag::PAYLOAD_COMPRESSOR, 6, 1, b"bzip2\0")]).contains("not known here"));
-    assert!(why(&[(tag::PAYLOAD_FORMAT, 6, 1, b"drpm\0")]).contains("cpio"));
-    assert!(why(&[(1117, 8, u32::MAX, b"x\0")]).contains("more than"));
-    assert!(why(&[(1117, 8, 1, b"x\0")]).contains("says of its files"));
+    assert!(read(&package(&[])).unwrap_err().to_string().contains("no package name"));
+    assert!(error(&[named[0]]).contains("damaged"), "duplicate tag");
+    assert!(error(&[(tag::EPOCH, 4, u32::MAX, b"")]).contains("damaged"));
+    assert!(error(&[(tag::PAYLOAD_COMPRESSOR, 6, 1, b"bzip2\0")]).contains("unsupported compression"));
+    assert!(error(&[(tag::PAYLOAD_FORMAT, 6, 1, b"drpm\0")]).contains("cpio"));
+    assert!(error(&[(1117, 8, u32::MAX, b"x\0")]).contains("more than"));
+    assert!(error(&[(1117, 8, 1, b"x\0")]).contains("file list is damaged"));
     let mut source = package(&named);
     source[7] = 1;
-    assert!(read(&source).unwrap_err().to_string().contains("sources"));
-    // A header that says it has 4 GiB takes no memory for it.
+    assert!(read(&source).unwrap_err().to_string().contains("source packages"));
+    // A header that claims to be 4 GiB must not cause an allocation of that size.
     let mut large = package(&named);
     large[LEAD + 12..LEAD + 16].copy_from_slice(&[0xff; 4]);
     assert!(read(&large).unwrap_err().to_string().contains("more than"));

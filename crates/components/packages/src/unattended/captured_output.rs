@@ -1,8 +1,8 @@
-//! Captures the output of a package manager and its scripts. Not a pipe: if this program ends, its end would be
-//! the other's, in the middle of a package. Not a file either: a full disk would be.
+//! Captures the output of a package manager and its scripts in a memfd. With a pipe, an exit of this process would
+//! kill the package manager in the middle of a package. With a regular file, a full disk would make it fail.
 //!
-//! What a script has started beside itself may go on printing there. That takes memory until it ends; a service is
-//! started by its manager, and prints elsewhere.
+//! A background process started by a script can keep writing to the memfd, which uses memory until that process
+//! exits. Services are not affected, because the service manager starts them with their own output.
 
 use rustix::fs::{MemfdFlags, OFlags, fcntl_setfl, memfd_create};
 use std::fs::File;
@@ -10,18 +10,18 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::process::Stdio;
 
-/// What dpkg says of some hundred packages.
+/// Number of trailing bytes returned; enough for dpkg's output for a few hundred packages.
 const KEPT: usize = 64 << 10;
 
-/// A script that prints without end is begun anew then.
+/// The buffer is emptied when it exceeds this size, in case a script writes output endlessly.
 const MOST: u64 = 16 << 20;
 
 pub(super) struct CapturedOutput(File);
 
 impl CapturedOutput {
     pub(super) fn new() -> io::Result<Self> {
-        let file = memfd_create("said", MemfdFlags::CLOEXEC)?;
-        // Whoever prints does so at the end, wherever that is by then.
+        let file = memfd_create("package-manager-output", MemfdFlags::CLOEXEC)?;
+        // Append mode keeps writers at the end of the file, even after truncation.
         fcntl_setfl(&file, OFlags::APPEND)?;
         Ok(Self(file.into()))
     }
@@ -30,17 +30,17 @@ impl CapturedOutput {
         self.0.try_clone().map(Stdio::from)
     }
 
-    /// To be called now and then while something prints.
+    /// Empties the buffer if it is too large. Call this periodically while the child is running.
     pub(super) fn bound(&self) {
-        if self.0.metadata().is_ok_and(|found| found.len() > MOST) {
-            // It cannot fail for memory of our own.
+        if self.0.metadata().is_ok_and(|metadata| metadata.len() > MOST) {
+            // Truncating this process's own memfd cannot fail.
             let _ = self.0.set_len(0);
         }
     }
 
-    /// The end of it.
+    /// Returns the end of the captured output.
     pub(super) fn text(&self) -> String {
-        let length = self.0.metadata().map_or(0, |found| found.len());
+        let length = self.0.metadata().map_or(0, |metadata| metadata.len());
         let mut bytes = vec![0; KEPT];
         let read = self.0.read_at(&mut bytes, length.saturating_sub(KEPT as u64)).unwrap_or(0);
         String::from_utf8_lossy(&bytes[..read]).trim().to_owned()

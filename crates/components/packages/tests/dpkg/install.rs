@@ -1,4 +1,4 @@
-//! dpkg, run unattended.
+//! Tests of running dpkg unattended.
 
 use crate::root::{Package, Root, eventually, ran};
 use packages::install::{InstallError, install};
@@ -13,67 +13,67 @@ const FILES: &[(&str, &str, u32)] =
 
 #[test]
 fn a_version_installed_again_puts_its_files_back_and_leaves_configuration() {
-    let Some(root) = Root::or_skip("a_version_installed_again_puts_its_files_back") else { return };
+    let Some(root) = Root::or_skip("reinstall_restores_files_and_keeps_configuration") else { return };
     let configuration = "/etc/helped.conf";
     let file = root.install(&Package { files: FILES, configuration, ..Package::default() });
     let newer = [FILES[0], ("/etc/helped.conf", "as it comes now", 0o644)];
     let newer = root.make(&Package { version: "5.0-1", files: &newer, configuration, ..Package::default() });
     std::fs::write(root.path("/usr/bin/helped"), "broken").unwrap();
     std::fs::write(root.path("/etc/helped.conf"), "edited").unwrap();
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    install(&mut held, std::slice::from_ref(&file), LONG).unwrap();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    install(&mut lock, std::slice::from_ref(&file), LONG).unwrap();
     assert_eq!(root.read("/usr/bin/helped"), "four");
     assert_eq!(root.read("/etc/helped.conf"), "edited");
-    // Up and down again, and nobody is asked.
-    install(&mut held, &[newer], LONG).unwrap();
-    install(&mut held, &[file], LONG).unwrap();
+    // Upgrade and downgrade again without any prompt.
+    install(&mut lock, &[newer], LONG).unwrap();
+    install(&mut lock, &[file], LONG).unwrap();
     assert_eq!(root.read("/etc/helped.conf"), "edited");
-    assert!(try_take(root.root()).unwrap().is_none(), "it is held all the time");
+    assert!(try_take(root.root()).unwrap().is_none(), "the lock is still held");
 }
 
 #[test]
 fn whoever_fails_is_quoted() {
-    let Some(root) = Root::or_skip("whoever_fails_is_quoted") else { return };
+    let Some(root) = Root::or_skip("error_quotes_failing_script") else { return };
     let postinst = "echo no licence for this host >&2; exit 3";
     let file = root.make(&Package { postinst, ..Package::default() });
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    let error = install(&mut held, &[file], LONG).unwrap_err().to_string();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    let error = install(&mut lock, &[file], LONG).unwrap_err().to_string();
     for part in ["helped-4.0-1.deb", "exit status: 1", "no licence for this host", "dpkg --audit"] {
         assert!(error.contains(part), "{part}: {error}");
     }
     assert_eq!(interrupted(root.root()).unwrap(), ["helped"]);
-    let gone = install(&mut held, &["/none.deb; touch /tmp/x".into()], LONG).unwrap_err();
+    let gone = install(&mut lock, &["/none.deb; touch /tmp/x".into()], LONG).unwrap_err();
     assert!(matches!(gone, InstallError::Failed { .. }), "{gone}");
 }
 
 #[test]
 fn a_maintainer_script_that_hangs_is_ended_and_dpkg_notes_it() {
-    let Some(root) = Root::or_skip("a_maintainer_script_that_hangs_is_ended") else { return };
+    let Some(root) = Root::or_skip("hung_maintainer_script_is_killed_and_recorded") else { return };
     let postinst = "echo waiting for an answer; echo $$ > /pid; sleep 1000";
     let file = root.make(&Package { postinst, ..Package::default() });
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    let error = install(&mut held, &[file], Duration::from_secs(3)).unwrap_err();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    let error = install(&mut lock, &[file], Duration::from_secs(3)).unwrap_err();
     assert!(matches!(error, InstallError::TooLong { .. }), "{error}");
-    // dpkg had its time to write down what became of it.
+    // dpkg had time to record the failure.
     for part in ["waiting for an answer", "after 3 s", "post-installation script", "dpkg --configure -a"] {
         assert!(error.to_string().contains(part), "{part}: {error}");
     }
     let pid = root.read("/pid");
-    eventually("the script to be gone", || !Path::new("/proc").join(pid.trim()).exists());
+    eventually("the script to exit", || !Path::new("/proc").join(pid.trim()).exists());
     assert_eq!(interrupted(root.root()).unwrap(), ["helped"]);
-    let mended = root.make(&Package::default());
-    install(&mut held, &[mended], LONG).unwrap();
+    let fixed = root.make(&Package::default());
+    install(&mut lock, &[fixed], LONG).unwrap();
     assert!(interrupted(root.root()).unwrap().is_empty());
 }
 
 #[test]
 fn a_service_that_a_package_starts_holds_nobody_up() {
-    let Some(root) = Root::or_skip("a_service_that_a_package_starts_holds_nobody_up") else { return };
+    let Some(root) = Root::or_skip("background_service_does_not_block_install") else { return };
     let postinst = "(while test ! -e /enough; do echo words; sleep 0.05; done; echo > /ended) &";
     let file = root.make(&Package { postinst, ..Package::default() });
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    install(&mut held, &[file], LONG).unwrap();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    install(&mut lock, &[file], LONG).unwrap();
     std::fs::write(root.path("enough"), "").unwrap();
-    eventually("it to end by itself, and not of a closed pipe", || root.path("ended").exists());
+    eventually("the service to exit normally, without SIGPIPE", || root.path("ended").exists());
     ran(root.dpkg().arg("--audit"));
 }

@@ -1,4 +1,4 @@
-//! Who may change what is installed.
+//! Tests of dpkg's locks.
 
 use crate::root::{Package, Root, eventually};
 use packages::lock::{holder, interrupted, try_take};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 #[test]
 fn whoever_has_the_lock_is_named() {
-    let Some(root) = Root::or_skip("whoever_has_the_lock_is_named") else { return };
+    let Some(root) = Root::or_skip("lock_holder_is_identified") else { return };
     let postinst = "echo > /waits; while test -e /waits; do sleep 0.05; done";
     let file = root.make(&Package { postinst, ..Package::default() });
     let mut dpkg = root.dpkg().arg("--install").arg(&file).spawn().unwrap();
@@ -25,17 +25,17 @@ fn whoever_has_the_lock_is_named() {
 
 #[test]
 fn while_it_is_held_nobody_else_installs_and_looking_does_not_lose_it() {
-    let Some(root) = Root::or_skip("while_it_is_held_nobody_else_installs") else { return };
+    let Some(root) = Root::or_skip("lock_excludes_installers_and_survives_reopening") else { return };
     let file = root.make(&Package::default());
-    let held = try_take(root.root()).unwrap().unwrap();
-    assert!(try_take(root.root()).unwrap().is_none(), "by no other thread either");
+    let lock = try_take(root.root()).unwrap().unwrap();
+    assert!(try_take(root.root()).unwrap().is_none(), "the lock also excludes this process");
     assert_eq!(holder(root.root()).unwrap().pid, i32::try_from(std::process::id()).ok());
-    // A lock of a process would be lost now.
+    // Closing the file would release a process-associated lock.
     drop(std::fs::File::open(root.path("var/lib/dpkg/lock-frontend")).unwrap());
     let refused = root.dpkg().arg("--install").arg(&file).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("lock"), "{refused:?}");
     assert!(!refused.status.success());
-    drop(held);
+    drop(lock);
     assert!(root.dpkg().arg("--install").arg(&file).status().unwrap().success());
 }
 

@@ -1,6 +1,6 @@
-//! Packages kept, given back and installed: beside the real dpkg, in a root of their own.
+//! Tests of repacking, reowning and installing packages with the real dpkg, in a temporary root directory.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod install;
 mod lock;

@@ -1,4 +1,4 @@
-//! Files that an "option pack" has taken over.
+//! Tests of restoring files that an "option pack" has taken over.
 
 use crate::install::LONG;
 use crate::root::{Package, Root, ran};
@@ -12,49 +12,49 @@ const LIBRARY: &str = "/usr/lib/helped/libhelper.so.4";
 
 #[test]
 fn what_replaces_took_over_belongs_to_its_owner_again() {
-    let Some(root) = Root::or_skip("what_replaces_took_over_belongs_to_its_owner_again") else { return };
+    let Some(root) = Root::or_skip("replaced_file_returns_to_original_owner") else { return };
     let other = ("/usr/share/helped", "x", 0o644);
     let file = root.install(&Package { files: &[(LIBRARY, "four", 0o644), other], ..Package::default() });
     root.install(&Package {
         name: "option-pack",
         more: "Replaces: helped\n",
-        // By the other name of its folder.
+        // Use the path through the `/lib` symlink.
         files: &[(&LIBRARY[4..], "three", 0o644), ("/usr/bin/option", "x", 0o755)],
         ..Package::default()
     });
     assert_eq!(root.owner(&LIBRARY[4..]), "option-pack");
     let files = BTreeMap::from([(PathBuf::from(LIBRARY), "helped".to_owned())]);
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    let had = reown(&held, &files).unwrap();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    let had = reown(&lock, &files).unwrap();
     assert_eq!(had, BTreeMap::from([(PathBuf::from(LIBRARY), vec!["option-pack".to_owned()])]));
-    assert!(reown(&held, &files).unwrap().is_empty(), "once is enough");
-    install(&mut held, &[file], LONG).unwrap();
+    assert!(reown(&lock, &files).unwrap().is_empty(), "reown is idempotent");
+    install(&mut lock, &[file], LONG).unwrap();
     assert_eq!(root.read(LIBRARY), "four");
     assert_eq!(root.owner(LIBRARY), "helped");
     assert_eq!(ran(root.dpkg().arg("--verify")), "");
     assert!(!root.read("/var/lib/dpkg/info/option-pack.md5sums").contains("libhelper"));
-    // The rest of it is left.
+    // The package keeps its other files.
     assert_eq!(root.owner("/usr/bin/option"), "option-pack");
-    drop(held);
+    drop(lock);
     ran(root.dpkg().args(["--purge", "option-pack"]));
-    assert_eq!(root.read(LIBRARY), "four", "who has no file does not take it along");
+    assert_eq!(root.read(LIBRARY), "four", "purging the former owner does not remove the file");
 }
 
-/// Why it comes before an installation.
+/// Shows why `reown` must precede the installation.
 #[test]
 fn without_it_dpkg_leaves_the_file_and_says_that_all_is_well() {
-    let Some(root) = Root::or_skip("without_it_dpkg_leaves_the_file") else { return };
+    let Some(root) = Root::or_skip("without_reown_dpkg_silently_skips_file") else { return };
     let file = root.install(&Package { files: &[(LIBRARY, "four", 0o644)], ..Package::default() });
     let files = &[(LIBRARY, "three", 0o644)];
     root.install(&Package { name: "option-pack", more: "Replaces: helped\n", files, ..Package::default() });
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    install(&mut held, &[file], LONG).unwrap();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    install(&mut lock, &[file], LONG).unwrap();
     assert_eq!(root.read(LIBRARY), "three");
 }
 
 #[test]
 fn diversions_are_named_and_stay() {
-    let Some(root) = Root::or_skip("diversions_are_named_and_stay") else { return };
+    let Some(root) = Root::or_skip("diversions_are_reported_and_kept") else { return };
     root.install(&Package { files: &[(LIBRARY, "four", 0o644)], ..Package::default() });
     let (by_its_link, to) = (&LIBRARY[4..], "/usr/lib/helped/elsewhere");
     let divert = ["--package", "option-pack", "--rename", "--divert", to, "--add", LIBRARY];
@@ -63,6 +63,6 @@ fn diversions_are_named_and_stay() {
     let only = Diversion { path: LIBRARY.into(), to: to.into(), by: Some("option-pack".to_owned()) };
     assert_eq!(found, [only]);
     let found = diversions(root.root(), &BTreeSet::from([by_its_link.into()])).unwrap();
-    assert_eq!(found.len(), 1, "by either name of its folder");
+    assert_eq!(found.len(), 1, "both forms of the path are found");
     assert_eq!(root.read(to), "four");
 }

@@ -1,4 +1,4 @@
-//! Packages that are kept, and come back.
+//! Tests of saving installed packages and restoring them.
 
 use crate::install::LONG;
 use crate::root::{Package, Root, ran};
@@ -36,7 +36,7 @@ const THREE: Package<'_> = Package {
 
 #[test]
 fn a_package_comes_back_as_it_was() {
-    let Some(root) = Root::or_skip("a_package_comes_back_as_it_was") else { return };
+    let Some(root) = Root::or_skip("repacked_package_is_restored_exactly") else { return };
     root.install(&FOUR);
     let listed = root.read("/var/lib/dpkg/info/helped.list");
     let before = root.everything();
@@ -45,8 +45,8 @@ fn a_package_comes_back_as_it_was() {
     assert_eq!(kept.file, root.path("out/helped_1%3a4.0-1_all.deb"));
     ran(root.dpkg().args(["--purge", "helped"]));
     assert!(!root.path("/usr/bin/helped").exists());
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    install(&mut held, &[kept.file], LONG).unwrap();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    install(&mut lock, &[kept.file], LONG).unwrap();
     assert_eq!(root.everything(), before);
     assert_eq!(root.read("/var/lib/dpkg/info/helped.list"), listed);
     assert_eq!(ran(root.dpkg().arg("--verify")), "");
@@ -55,69 +55,69 @@ fn a_package_comes_back_as_it_was() {
 
 #[test]
 fn versions_go_down_and_up_again() {
-    let Some(root) = Root::or_skip("versions_go_down_and_up_again") else { return };
+    let Some(root) = Root::or_skip("repacked_versions_downgrade_and_upgrade") else { return };
     let keep = || repack(root.root(), "helped", &root.path("out")).unwrap().file;
     root.install(&THREE);
     let (three, with_three) = (keep(), root.everything());
     root.install(&FOUR);
     let (four, with_four) = (keep(), root.everything());
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    install(&mut held, std::slice::from_ref(&three), LONG).unwrap();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    install(&mut lock, std::slice::from_ref(&three), LONG).unwrap();
     let mut back = root.everything();
-    // dpkg leaves configuration, until somebody purges it.
+    // dpkg keeps configuration files until the package is purged.
     back.remove(&root.path("/etc/helped.conf"));
     assert_eq!(back, with_three);
-    install(&mut held, &[four], LONG).unwrap();
+    install(&mut lock, &[four], LONG).unwrap();
     assert_eq!(root.everything(), with_four);
     assert_eq!(ran(root.dpkg().arg("--verify")), "");
 }
 
 #[test]
 fn what_is_broken_is_not_kept() {
-    let Some(root) = Root::or_skip("what_is_broken_is_not_kept") else { return };
+    let Some(root) = Root::or_skip("damaged_package_is_not_repacked") else { return };
     root.install(&FOUR);
     let refused = || repack(root.root(), "helped", &root.path("out")).unwrap_err();
     let library = root.path("/usr/lib/helped/libhelper.so.4.0");
     std::fs::write(&library, "LIBRARY").unwrap();
     let error = refused().to_string();
-    let words = format!("{} is not what its package brought", library.display());
-    assert!(error.contains(&words) && error.contains("install helped 1:4.0-1 again"), "{error}");
+    let words = format!("{} does not match its recorded checksum", library.display());
+    assert!(error.contains(&words) && error.contains("reinstall helped 1:4.0-1"), "{error}");
     std::fs::remove_file(&library).unwrap();
     assert!(refused().to_string().contains("is missing"));
     std::os::unix::fs::symlink("helped", &library).unwrap();
-    assert!(refused().to_string().contains("is no file any more"));
+    assert!(refused().to_string().contains("is no longer a regular file"));
     let left = std::fs::read_dir(root.path("out")).unwrap().count();
-    assert_eq!(left, 1, "nothing but what was installed");
+    assert_eq!(left, 1, "only the original package file remains");
     let unknown = repack(root.root(), "helped; touch pwned", Path::new("/")).unwrap_err();
     assert!(matches!(unknown, RepackError::NotInstalled { .. }), "{unknown}");
 }
 
 #[test]
 fn a_changed_configuration_stays_a_change() {
-    let Some(root) = Root::or_skip("a_changed_configuration_stays_a_change") else { return };
+    let Some(root) = Root::or_skip("modified_configuration_survives_later_upgrade") else { return };
     root.install(&FOUR);
     std::fs::write(root.path("/etc/helped.conf"), "edited").unwrap();
     let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    install(&mut held, &[kept.file], LONG).unwrap();
-    // An upgrade that brings another one does not write over it.
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    install(&mut lock, &[kept.file], LONG).unwrap();
+    // An upgrade with a new version of the file does not overwrite it.
     let files = &[("/etc/helped.conf", "as it comes now", 0o640)];
     let five = root.make(&Package { version: "1:5.0-1", files, ..FOUR });
-    install(&mut held, &[five], LONG).unwrap();
+    install(&mut lock, &[five], LONG).unwrap();
     assert_eq!(root.read("/etc/helped.conf"), "edited");
 }
 
 #[test]
 fn a_diverted_file_is_found_where_it_was_put() {
-    let Some(root) = Root::or_skip("a_diverted_file_is_found_where_it_was_put") else { return };
+    let Some(root) = Root::or_skip("diverted_file_is_packed_from_its_destination") else { return };
     root.install(&FOUR);
     let divert = ["--local", "--rename", "--divert", "/usr/bin/helped.real", "--add", "/usr/bin/helped"];
     ran(std::process::Command::new("dpkg-divert").arg("--root").arg(root.root()).args(divert));
     std::fs::write(root.path("/usr/bin/helped"), "a wrapper").unwrap();
     let kept = repack(root.root(), "helped", &root.path("out")).unwrap();
     std::fs::write(root.path("/usr/bin/helped.real"), "broken").unwrap();
-    let mut held = try_take(root.root()).unwrap().unwrap();
-    install(&mut held, &[kept.file], LONG).unwrap();
+    let mut lock = try_take(root.root()).unwrap().unwrap();
+    install(&mut lock, &[kept.file], LONG).unwrap();
     assert_eq!(root.read("/usr/bin/helped.real"), "four");
     assert_eq!(root.read("/usr/bin/helped"), "a wrapper");
 }

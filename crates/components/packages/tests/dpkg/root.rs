@@ -1,4 +1,4 @@
-//! A small system of its own: a database of dpkg, a shell for maintainer scripts, and packages that are made here.
+//! A minimal test system: a dpkg database, a shell for maintainer scripts, and a package builder.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 pub(crate) struct Root(tempfile::TempDir);
 
-/// A package to be made.
+/// The definition of a package to build.
 pub(crate) struct Package<'a> {
     pub(crate) name: &'a str,
     pub(crate) version: &'a str,
-    /// More lines of its control file.
+    /// Additional lines for the control file.
     pub(crate) more: &'a str,
-    /// Path, what it holds, permissions. A link is `-> TO`.
+    /// Path, content and mode of each file. The content `-> TARGET` creates a symlink.
     pub(crate) files: &'a [(&'a str, &'a str, u32)],
-    /// Of these, which are for configuration.
+    /// The paths of the configuration files.
     pub(crate) configuration: &'a str,
-    /// What is run after it is installed.
+    /// The body of the `postinst` script.
     pub(crate) postinst: &'a str,
 }
 
@@ -32,29 +32,29 @@ impl Default for Package<'_> {
 impl Root {
     pub(crate) fn or_skip(test: &str) -> Option<Self> {
         let has = |program: &str| Command::new(program).arg("--version").output().is_ok();
-        // Which is asked without a word of the system's own: a folder of root's.
+        // The owner of `/proc/self` gives the user ID without a libc call.
         let is_root = std::fs::metadata("/proc/self").is_ok_and(|found| found.uid() == 0);
         if !has("dpkg") || !has("dpkg-deb") || !is_root {
             let _ = writeln!(std::io::stderr(), "SKIPPED {test}: it needs dpkg, and to be root");
             return None;
         }
         let root = Self(tempfile::tempdir().unwrap());
-        for folder in ["usr/bin", "usr/lib", "usr/lib64", "etc", "out"] {
-            std::fs::create_dir_all(root.path(folder)).unwrap();
+        for dir in ["usr/bin", "usr/lib", "usr/lib64", "etc", "out"] {
+            std::fs::create_dir_all(root.path(dir)).unwrap();
         }
         for link in ["bin", "lib", "lib64"] {
             std::os::unix::fs::symlink(format!("usr/{link}"), root.path(link)).unwrap();
         }
-        for folder in ["info", "updates", "triggers"] {
-            std::fs::create_dir_all(root.path("var/lib/dpkg").join(folder)).unwrap();
+        for dir in ["info", "updates", "triggers"] {
+            std::fs::create_dir_all(root.path("var/lib/dpkg").join(dir)).unwrap();
         }
-        // Somebody has to own the first folders and links, or they go with the last package that has something there.
+        // A base package must own the top-level directories and links, or dpkg removes them with their last package.
         let base = "Package: base\nStatus: install ok installed\nArchitecture: all\nVersion: 1\n\
                     Maintainer: x <x@example.org>\nDescription: x\n\n";
         std::fs::write(root.path("var/lib/dpkg/status"), base).unwrap();
-        let folders = "/.\n/bin\n/etc\n/lib\n/lib64\n/usr\n/usr/bin\n/usr/lib\n";
-        std::fs::write(root.path("var/lib/dpkg/info/base.list"), folders).unwrap();
-        // Where a shell takes the input of what it starts beside itself from.
+        let dirs = "/.\n/bin\n/etc\n/lib\n/lib64\n/usr\n/usr/bin\n/usr/lib\n";
+        std::fs::write(root.path("var/lib/dpkg/info/base.list"), dirs).unwrap();
+        // The shell redirects the input of background jobs from `/dev/null`.
         std::fs::create_dir(root.path("dev")).unwrap();
         std::fs::write(root.path("dev/null"), "").unwrap();
         for program in ["/bin/sh", "/bin/sleep"] {
@@ -81,12 +81,12 @@ impl Root {
         std::fs::read_to_string(self.path(path)).unwrap()
     }
 
-    /// Makes a package file.
+    /// Builds a package file.
     pub(crate) fn make(&self, package: &Package<'_>) -> PathBuf {
         let Package { name, version, more, files, configuration, postinst } = package;
-        let folder = tempfile::tempdir().unwrap();
-        let at = |path: &str| folder.path().join(path.trim_start_matches('/'));
-        std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let at = |path: &str| dir.path().join(path.trim_start_matches('/'));
+        std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
         let control = format!(
             "Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: x <x@example.org>\n{more}\
              Description: helps\n with much\n"
@@ -110,11 +110,11 @@ impl Root {
         }
         let file = self.path(format!("out/{name}-{version}.deb"));
         let mut build = Command::new("dpkg-deb");
-        ran(build.args(["-Znone", "--root-owner-group", "--build"]).arg(folder.path()).arg(&file));
+        ran(build.args(["-Znone", "--root-owner-group", "--build"]).arg(dir.path()).arg(&file));
         file
     }
 
-    /// dpkg, as an administrator runs it.
+    /// Returns a dpkg command as an administrator would run it.
     pub(crate) fn dpkg(&self) -> Command {
         let mut dpkg = Command::new("dpkg");
         dpkg.arg("--root").arg(self.root()).stdin(std::process::Stdio::null());
@@ -127,34 +127,34 @@ impl Root {
         file
     }
 
-    /// To whom a file belongs, as dpkg says it.
+    /// Returns the owner of a file according to dpkg.
     pub(crate) fn owner(&self, path: &str) -> String {
-        let said = ran(self.dpkg().args(["--search", path]));
-        said.lines().next().unwrap().split(": ").next().unwrap().to_owned()
+        let text = ran(self.dpkg().args(["--search", path]));
+        text.lines().next().unwrap().split(": ").next().unwrap().to_owned()
     }
 
-    /// Everything in it but dpkg's own.
+    /// Describes every file under the root, except dpkg's database and the package files.
     pub(crate) fn everything(&self) -> BTreeMap<PathBuf, String> {
         let mut found = BTreeMap::new();
         let mut open = vec![self.root().to_owned()];
-        while let Some(folder) = open.pop() {
-            for entry in std::fs::read_dir(folder).unwrap().flatten() {
+        while let Some(dir) = open.pop() {
+            for entry in std::fs::read_dir(dir).unwrap().flatten() {
                 let (path, about) = (entry.path(), entry.metadata().unwrap());
                 if path == self.path("var/lib/dpkg") || path == self.path("out") {
                     continue;
                 }
-                let holds = if about.is_dir() {
+                let content = if about.is_dir() {
                     open.push(path.clone());
                     String::new()
                 } else if about.is_symlink() {
                     format!("{:?}", std::fs::read_link(&path).unwrap())
                 } else {
-                    // Programs are not compared by all that they hold.
+                    // Binary files are compared by size only.
                     let bytes = std::fs::read(&path).unwrap();
                     let text = String::from_utf8(bytes).unwrap_or_default();
                     format!("{} names, {} bytes: {text}", about.nlink(), about.len())
                 };
-                let about = format!("{:o} {}:{} {holds}", about.mode(), about.uid(), about.gid());
+                let about = format!("{:o} {}:{} {content}", about.mode(), about.uid(), about.gid());
                 found.insert(path, about);
             }
         }
@@ -162,22 +162,22 @@ impl Root {
     }
 }
 
-/// Runs a program that is to succeed.
+/// Runs a command, asserts that it succeeds, and returns its output.
 #[track_caller]
 pub(crate) fn ran(command: &mut Command) -> String {
     let output = command.output().unwrap();
-    let said =
+    let text =
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{command:?}: {said}");
-    said
+    assert!(output.status.success(), "{command:?}: {text}");
+    text
 }
 
-/// Waits for a state.
+/// Waits up to a minute for a condition.
 #[track_caller]
-pub(crate) fn eventually(what: &str, is_so: impl Fn() -> bool) {
+pub(crate) fn eventually(what: &str, condition: impl Fn() -> bool) {
     let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < Duration::from_secs(60), "not after a minute: {what}");
+    while !condition() {
+        assert!(since.elapsed() < Duration::from_secs(60), "timed out after 60 s waiting for {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
