@@ -1,4 +1,4 @@
-//! Calls of cargo and of what it builds, with their output and exit codes passed through.
+//! Runs Cargo and the programs that it builds, and passes on their output and exit codes.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -7,37 +7,39 @@ use std::process::Command;
 
 use crate::Failure;
 
-/// `cargo ARGS`.
+/// Runs `cargo ARGS`.
 pub(crate) fn run(args: &[&str]) -> Result<(), Failure> {
     run_with(args, &[])
 }
 
-/// `cargo ARGS`, with more variables in its environment.
+/// Runs `cargo ARGS` with additional environment variables.
 pub(crate) fn run_with(args: &[&str], variables: &[(&str, &OsStr)]) -> Result<(), Failure> {
     eprintln!("$ cargo {}", args.join(" "));
-    let mut command = Command::new(cargo());
-    // `cargo xtask` has told this program of its own package; build scripts (that of `ring`, on which
-    // half the house stands) watch these variables and would be run again, here and once more by the
-    // next cargo without us.
-    for (name, _) in env::vars_os().filter(|(name, _)| is_of_our_package(name)) {
-        command.env_remove(name);
-    }
-    pass_through(command.args(args).envs(variables.iter().copied()))
+    pass_through(command().args(args).envs(variables.iter().copied()))
 }
 
-/// Whether cargo sets it for the package that it runs.
-fn is_of_our_package(variable: &OsStr) -> bool {
+/// A Cargo command without the variables that describe the `xtask` package. Build scripts such as that of `ring` watch
+/// these variables, so inheriting them would rebuild half of the workspace.
+pub(crate) fn command() -> Command {
+    let mut command = Command::new(cargo());
+    for (name, _) in env::vars_os().filter(|(name, _)| is_package_variable(name)) {
+        command.env_remove(name);
+    }
+    command
+}
+
+fn is_package_variable(variable: &OsStr) -> bool {
     let name = variable.to_string_lossy();
     name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
 }
 
-/// Whether cargo has the subcommand, such as `nextest`.
-pub(crate) fn has(subcommand: &str) -> bool {
-    let asked = Command::new(cargo()).args([subcommand, "--version"]).output();
-    asked.is_ok_and(|output| output.status.success())
+/// Whether a Cargo subcommand such as `nextest` is installed.
+pub(crate) fn has_subcommand(subcommand: &str) -> bool {
+    let output = Command::new(cargo()).args([subcommand, "--version"]).output();
+    output.is_ok_and(|output| output.status.success())
 }
 
-/// Builds these packages, and nothing that they do not need, and runs a program of theirs.
+/// Builds only these packages, and runs the program `name`.
 pub(crate) fn run_program(name: &str, packages: &[&str], args: &[&str]) -> Result<(), Failure> {
     let mut build = vec!["build"];
     build.extend(packages.iter().flat_map(|package| ["--package", package]));
@@ -45,7 +47,7 @@ pub(crate) fn run_program(name: &str, packages: &[&str], args: &[&str]) -> Resul
     run_built(&target_dir().join("debug").join(name), args)
 }
 
-/// Builds a package as it is installed, and runs its program.
+/// Builds a package with the release profile, and runs its program.
 pub(crate) fn run_optimised(name: &str, args: &[&str]) -> Result<(), Failure> {
     run(&["build", "--release", "--package", name])?;
     run_built(&target_dir().join("release").join(name), args)
@@ -63,28 +65,28 @@ pub(crate) fn workspace() -> PathBuf {
     root
 }
 
-/// Where cargo builds. This program was built there too, as `TARGET/debug/xtask`.
+/// Cargo's target directory, derived from this program's path `TARGET/debug/xtask`.
 pub(crate) fn target_dir() -> PathBuf {
     let own = env::current_exe().ok();
     let own = own.as_deref().and_then(|path| path.parent()?.parent()).map(PathBuf::from);
     own.unwrap_or_else(|| workspace().join("target"))
 }
 
-/// The cargo that runs us, so that its toolchain stays the same.
+/// The Cargo that started this program, so that the toolchain stays the same.
 fn cargo() -> OsString {
     env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
 }
 
-/// Runs a program in the workspace, its output and exit code as they are.
+/// Runs a program in the workspace root, and passes on its output and exit code.
 pub(crate) fn pass_through(command: &mut Command) -> Result<(), Failure> {
     command.current_dir(workspace());
     let status = command.status().map_err(|error| format!("could not start {command:?}: {error}"))?;
     if status.success() {
         return Ok(());
     }
-    // A program that a signal ended has no code, and has not explained itself either.
+    // A program that was killed by a signal has no exit code and has printed no error.
     match status.code() {
         Some(code) => Err(Failure { message: None, code: u8::try_from(code).unwrap_or(1) }),
-        None => Err(format!("{command:?} was ended: {status}").into()),
+        None => Err(format!("{command:?} was killed: {status}").into()),
     }
 }

@@ -1,8 +1,7 @@
 # Installs the packages named as arguments, and starts none of their services.
 #
-# Debian asks /usr/sbin/policy-rc.d whether a service may be started; 101 is "no". Where the
-# administrator has one already, his stays in force. Ours is taken away on every way out, and one
-# that an earlier run could not take away (power loss) is known by its mark.
+# Debian runs /usr/sbin/policy-rc.d to decide whether a service may start; exit code 101 forbids it. An existing policy
+# stays in force. Ours is removed on every exit, and its marker identifies one left behind by a power loss.
 set -u
 policy=/usr/sbin/policy-rc.d
 mark='# made for the time of one installation by cargo xtask prereqs'

@@ -1,49 +1,61 @@
-//! The project's own tasks, as `cargo xtask TASK`.
+//! The project's tasks: `cargo xtask TASK`.
 //!
-//! Only the standard library, so that a fresh machine has it in seconds. Each task asks for what it
-//! needs from the system first ([`prereqs`]); what it then does is one or two cargo calls, shown
-//! before they run, so that anyone can type them instead.
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "talking to a person is all it does")]
+//! Uses only the standard library, so that it builds in seconds on a fresh machine. Each task first installs the system
+//! packages that it needs ([`prereqs`]), and prints every Cargo command before it runs it.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
 mod cargo;
 mod needs;
 mod packages;
 mod prereqs;
+mod releases;
 mod suite;
+mod tiers;
 
 use std::process::ExitCode;
+
+use tiers::Tier;
 
 const USAGE: &str = "\
 Usage: cargo xtask TASK [ARGS]
 
-  demo [ARGS]   build the product and run `steadfast demo ARGS`
-  test [ARGS]   run all tests; ARGS go to the test runner (nextest where it is installed)
-  test --long   run the simulations with new seeds until Ctrl-C; print the seed that fails
-  agents [WORDS]  run the whole life of installed OCF agents, all or those with a word in their names
+  demo [ARGS]     build Steadfast and run `steadfast demo ARGS`
+  test [ARGS]     run the unit tests, simulations and end-to-end tests; ARGS go to the test runner
+  test --full     also run third-party agents and servers, all seeds, packages, chaos runs and kernels
+  test --full ARGS
+                  run the selected tests of all tiers
+  test --long [FIRST_SEED]
+                  run the simulations with new seeds until Ctrl-C; print the seed that fails
+  agents [WORDS]  run the lifecycle of the installed OCF agents, or of those whose names contain a word
   chaos [WORKLOAD] [--seed N] [--steps N] [--topology three-nodes|witness] [--program PATH]
-                run random faults and administrator actions against a real cluster (docs/chaos.md)
-  prereqs       install the packages that the tests need, where that is possible
+                  run random faults and administrator actions against a real cluster (docs/chaos.md)
+  prereqs [--full]
+                  install the packages that the tests need
   deb|rpm [--arch x86_64|aarch64] [DIR]
-                build a package into DIR, without one into the build's own folder
-  test-packages install, upgrade, remove and purge both packages on a clean root
-  bench [ARGS]  build and run the benchmarks
+                  build a package into DIR (default: under target/)
+  test-packages   install, upgrade, remove and purge both packages on a clean root file system
+  bench [ARGS]    build and run the benchmarks
   kernels [PACKAGES]
-                test gates, addresses and disks with kernels of Debian, in QEMU
-  tidy          the house rules: dependency edges, licences, sizes of files and functions
+                  test gates, addresses and disks on Debian's kernels in QEMU
+  tidy            check the project's rules: crate dependencies, licences, sizes, vocabulary
 ";
 
-/// 2, as in the product: the command line was not understood.
+/// Exit code for an invalid command line, as in the product.
 const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let (task, rest) = args.split_first().map_or(("", &args[..]), |(task, rest)| (*task, rest));
-    let done = match (task, rest) {
-        ("prereqs", []) => needs::of_tests(&[]).ensure(),
-        ("test", rest) => suite::run(rest),
+    let result = match (task, rest) {
+        ("prereqs", []) => needs::for_tests(Tier::Standard, &[]).ensure(),
+        ("prereqs", ["--full"]) => needs::for_tests(Tier::Full, &[]).ensure(),
+        ("test", ["--long", rest @ ..]) => suite::run_new_seeds(rest),
+        ("test", ["--full"]) => test_everything(),
+        ("test", ["--full", rest @ ..]) => suite::run(Tier::Full, rest),
+        ("test", rest) => suite::run(Tier::Standard, rest),
         ("agents", words) => suite::run_agents(words),
-        ("demo", rest) => demo(rest, &args),
+        ("demo", _) => demo(&args),
         ("chaos", rest) => chaos(rest),
         ("bench", rest) => bench(rest),
         ("deb" | "rpm", rest) => packages::build(task, rest),
@@ -59,7 +71,7 @@ fn main() -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if let Some(message) = failure.message {
@@ -70,34 +82,46 @@ fn main() -> ExitCode {
     }
 }
 
-/// Builds the program, with the host of native plug-ins, and runs its demo.
-fn demo(rest: &[&str], args: &[&str]) -> Result<(), Failure> {
-    needs::of_demo(rest).ensure()?;
+/// Runs the third tier: all tests, then the packages, a chaos run for each workload and topology, and the kernels.
+fn test_everything() -> Result<(), Failure> {
+    suite::run(Tier::Full, &[])?;
+    packages::test()?;
+    for workload in ["haproxy", "process"] {
+        for topology in ["three-nodes", "witness"] {
+            chaos(&[workload, "--topology", topology])?;
+        }
+    }
+    kernels(&[])
+}
+
+/// Builds the program and the plug-in host, and runs the demo.
+fn demo(args: &[&str]) -> Result<(), Failure> {
+    needs::for_demo().ensure()?;
     cargo::run_program("steadfast", &["steadfast", "plugin-host"], args)
 }
 
 /// Builds the chaos test and, unless `--program` names another one, the program that it tests.
 fn chaos(rest: &[&str]) -> Result<(), Failure> {
-    needs::of_chaos().ensure()?;
+    needs::for_chaos().ensure()?;
     let has_program = rest.iter().any(|arg| arg.split('=').next() == Some("--program"));
     cargo::run_program("chaos", if has_program { &["chaos"] } else { &["chaos", "steadfast"] }, rest)
 }
 
 /// Builds the benchmarks and the optimised program that they measure, and runs them.
 fn bench(rest: &[&str]) -> Result<(), Failure> {
-    needs::of_bench(rest).ensure()?;
+    needs::for_bench(rest).ensure()?;
     cargo::run_optimised("bench", rest)
 }
 
-/// Runs tests with other kernels than this machine's.
+/// Runs tests on other kernels, in QEMU.
 fn kernels(packages: &[&str]) -> Result<(), Failure> {
     let script = cargo::workspace().join("xtask/kernels/run");
     cargo::pass_through(std::process::Command::new(script).args(packages))
 }
 
-/// Why a task ended early.
+/// The reason why a task failed.
 struct Failure {
-    /// What to say; `None` when the program that failed has said it.
+    /// `None` if the failed program has printed its own error.
     message: Option<String>,
     /// The exit code to pass on.
     code: u8,

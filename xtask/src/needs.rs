@@ -1,114 +1,89 @@
 //! The packages that each task needs, with the reasons.
 //!
-//! A test names its own: its file has a line `// needs-packages: samba, smbclient`. So what one test needs is
-//! installed for that test, and a list here cannot be out of date.
+//! A test file lists its own packages in a line `// needs-packages: nginx-light, e2fsprogs`, or
+//! `// needs-packages-full: samba` if only its tests of the third tier need them. So no central list can become outdated.
 
 use std::fs;
-use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::cargo::workspace;
-use crate::prereqs::{Wanted, is_root};
+use crate::prereqs::{Packages, is_root};
+use crate::tiers::{Tier, test_sources};
 
-/// Begins the line in which a test names its packages, separated by commas.
-const MARK: &str = "// needs-packages: ";
+/// The prefixes of the lines that list packages, and the first tier that needs them.
+const PACKAGE_LINES: [(&str, Tier); 2] =
+    [("// needs-packages: ", Tier::Standard), ("// needs-packages-full: ", Tier::Full)];
 
 /// For hosts made of network namespaces.
-const HOSTS: [&str; 2] = ["iproute2", "nftables"];
+const HOST_PACKAGES: [&str; 2] = ["iproute2", "nftables"];
 
-/// Benchmarks that need other programs. Only a benchmark that is asked for by name has them installed.
-const PEERS: [(&str, &[&str]); 3] = [
+/// Benchmarks that need other programs. These are installed only if the benchmark is selected by name.
+const BENCHMARK_PACKAGES: [(&str, &[&str]); 3] = [
     ("console", &["chromium", "python3"]),
     ("pacemaker-components", &["corosync", "pacemaker", "pacemaker-cli-utils"]),
     ("verify", &["aide"]),
 ];
 
-/// Packages for `demo ARGS`. The demo makes hosts only for root; others get daemons on loopback addresses.
-pub(crate) fn of_demo(args: &[&str]) -> Wanted {
-    let mut wanted = Wanted::to_build();
+/// Packages for the demo. It creates hosts only for root; other users get daemons on loopback addresses.
+pub(crate) fn for_demo() -> Packages {
+    let mut packages = Packages::for_build();
     if !is_root() {
-        return wanted;
+        return packages;
     }
-    for package in HOSTS {
-        wanted.add(package, "the demo's three machines, made of network namespaces");
+    for package in HOST_PACKAGES {
+        packages.add(package, "the demo's three machines, made of network namespaces");
     }
-    let given = args.iter().position(|arg| *arg == "--scenario").and_then(|at| args.get(at + 1).copied());
-    let scenario = given.or_else(|| args.iter().find_map(|arg| arg.strip_prefix("--scenario=")));
-    // Without a name the demo asks on a terminal, and runs all scenarios elsewhere.
-    let asks = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    if scenario == Some("failover") || (scenario.is_none() && !asks) {
-        wanted.add("nginx-light", "the web site that the scenario `failover` moves");
-        wanted.add("e2fsprogs", "the disk that the scenario `failover` moves");
-    }
-    wanted
+    packages.add("nginx-light", "the demo's web site");
+    packages.add("e2fsprogs", "the demo's shared disk");
+    packages
 }
 
 /// Packages for `bench ARGS`.
-pub(crate) fn of_bench(args: &[&str]) -> Wanted {
-    let mut wanted = Wanted::to_build();
-    for package in HOSTS {
-        wanted.add(package, "hosts made of network namespaces");
+pub(crate) fn for_bench(args: &[&str]) -> Packages {
+    let mut packages = Packages::for_build();
+    for package in HOST_PACKAGES {
+        packages.add(package, "hosts made of network namespaces");
     }
-    wanted.add("resource-agents", "the agents that benchmarks run");
-    for (bench, packages) in PEERS.iter().filter(|(bench, _)| args.contains(bench)) {
-        for package in *packages {
-            wanted.add(package, &format!("the benchmark `{bench}`"));
+    packages.add("resource-agents", "the agents that benchmarks run");
+    for (bench, peers) in BENCHMARK_PACKAGES.iter().filter(|(bench, _)| args.contains(bench)) {
+        for package in *peers {
+            packages.add(package, &format!("the benchmark `{bench}`"));
         }
     }
-    wanted
+    packages
 }
 
 /// Packages for `chaos`. Each workload names its own in a line `# needs-packages: …` of its `install.sh`.
-pub(crate) fn of_chaos() -> Wanted {
-    let mut wanted = Wanted::to_build();
-    for package in HOSTS.into_iter().chain(["systemd"]) {
-        wanted.add(package, "hosts made of network namespaces, with systemd");
+pub(crate) fn for_chaos() -> Packages {
+    let mut packages = Packages::for_build();
+    for package in HOST_PACKAGES.into_iter().chain(["systemd"]) {
+        packages.add(package, "hosts made of network namespaces, with systemd");
     }
     for example in fs::read_dir(workspace().join("examples")).into_iter().flatten().flatten() {
         let script = fs::read_to_string(example.path().join("install.sh")).unwrap_or_default();
         let lists = script.lines().filter_map(|line| line.strip_prefix("# needs-packages: "));
         for package in lists.flat_map(|list| list.split(',')) {
-            wanted.add(package.trim(), &format!("the workload `{}`", example.file_name().display()));
+            packages.add(package.trim(), &format!("the workload `{}`", example.file_name().display()));
         }
     }
-    wanted
+    packages
 }
 
-/// Packages for the tests that `ARGS` choose: of one crate after `-p CRATE`, else of all.
-pub(crate) fn of_tests(args: &[&str]) -> Wanted {
-    let mut wanted = Wanted::to_build();
-    let chosen: Vec<_> =
+/// Packages for the tests of a tier: of the crates that `-p CRATE` selects in `args`, or of all.
+pub(crate) fn for_tests(tier: Tier, args: &[&str]) -> Packages {
+    let mut packages = Packages::for_build();
+    let crates: Vec<_> =
         args.windows(2).filter(|pair| ["-p", "--package"].contains(&pair[0])).map(|pair| pair[1]).collect();
-    let is_chosen = |file: &Path| {
-        let shared = file.iter().any(|part| part == "lab");
-        shared || chosen.is_empty() || file.iter().any(|part| chosen.iter().any(|name| part == *name))
+    let is_selected = |file: &Path| {
+        crates.is_empty() || file.iter().any(|part| part == "lab" || crates.iter().any(|name| part == *name))
     };
-    let root = workspace();
-    for file in sources(&root.join("crates")) {
-        let shown = file.strip_prefix(&root).unwrap_or(&file);
-        let text = fs::read_to_string(&file).unwrap_or_default();
-        for packages in text.lines().filter_map(|line| line.strip_prefix(MARK)).filter(|_| is_chosen(shown)) {
-            for package in packages.split(',').map(str::trim) {
-                wanted.add(package, &shown.display().to_string());
+    for (file, text) in test_sources().iter().filter(|(file, _)| is_selected(file)) {
+        for (prefix, _) in PACKAGE_LINES.iter().filter(|(_, first_tier)| *first_tier <= tier) {
+            let lists = text.lines().filter_map(|line| line.strip_prefix(prefix));
+            for package in lists.flat_map(|list| list.split(',')) {
+                packages.add(package.trim(), &file.display().to_string());
             }
         }
     }
-    wanted
-}
-
-/// All Rust files below a folder.
-fn sources(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
-            let path = entry.path();
-            if path.is_dir() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                found.push(path);
-            }
-        }
-    }
-    found
+    packages
 }

@@ -1,8 +1,7 @@
-//! Packages of the system, beyond a Rust toolchain: named with the reason, then installed.
+//! Installs the system packages that a task needs in addition to a Rust toolchain.
 //!
-//! As root on Debian or Ubuntu they are installed, without starting their services; elsewhere the command to paste
-//! is printed. Without a C compiler nothing can be built, so that ends the task. Without the others it goes on, and
-//! the tests, scenarios and benchmarks that need them are skipped by name.
+//! As root on Debian or Ubuntu they are installed without starting their services; elsewhere the command is printed. A
+//! missing C compiler is an error. Without any other package the task continues, and lists the tests that it skips.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -12,60 +11,60 @@ use std::process::{Command, Stdio};
 
 use crate::Failure;
 
-/// A file that a package brings, by which it is known to be installed.
-enum Sign {
+/// A file whose presence shows that a package is installed.
+enum Marker {
     /// A program in the search path.
     Program(&'static str),
     /// A file, relative to /usr.
     File(&'static str),
-    /// A file in the folder of the architecture below /usr/lib, or in /usr/lib64.
+    /// A file in the multiarch directory under /usr/lib, or in /usr/lib64.
     Library(&'static str),
-    /// A file in the folder of any version below this folder of /usr/lib.
-    OfAnyVersion(&'static str, &'static str),
+    /// A file in /usr/lib/NAME/VERSION, for any version.
+    Versioned(&'static str, &'static str),
 }
 
-/// Names of Debian and Ubuntu; both have all of them in their main archive (libfaketime in Ubuntu's universe).
+/// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
-const PACKAGES: [(&str, Sign); 39] = [
-    ("aide", Sign::Program("aide")),
-    ("apache2-bin", Sign::Program("apache2")),
-    ("bind9", Sign::Program("named")),
-    ("bind9-dnsutils", Sign::Program("nsupdate")),
-    ("bindfs", Sign::Program("bindfs")),
-    ("btrfs-progs", Sign::Program("mkfs.btrfs")),
-    ("chromium", Sign::Program("chromium")),
-    ("conntrackd", Sign::Program("conntrackd")),
-    ("corosync", Sign::Program("corosync")),
-    ("curl", Sign::Program("curl")),
-    ("dosfstools", Sign::Program("mkfs.vfat")),
-    ("drbd-utils", Sign::File("lib/ocf/resource.d/linbit/drbd")),
-    ("e2fsprogs", Sign::Program("mkfs.ext4")),
-    ("fence-agents", Sign::Program("fence_dummy")),
-    ("gcc", Sign::Program("cc")),
-    ("haproxy", Sign::Program("haproxy")),
-    ("iproute2", Sign::Program("ip")),
-    ("kmod", Sign::Program("modprobe")),
-    ("libc6-dev", Sign::File("include/stdio.h")),
-    ("libfaketime", Sign::Library("faketime/libfaketimeMT.so.1")),
-    ("libnfs-utils", Sign::Program("nfs-ls")),
-    ("mariadb-server", Sign::Program("mariadbd")),
-    ("mmdebstrap", Sign::Program("mmdebstrap")),
-    ("nfs-ganesha", Sign::Program("ganesha.nfsd")),
-    ("nfs-ganesha-vfs", Sign::Library("ganesha/libfsalvfs.so")),
-    ("nftables", Sign::Program("nft")),
-    ("nginx-light", Sign::Program("nginx")),
-    ("pacemaker", Sign::Program("pacemakerd")),
-    ("pacemaker-cli-utils", Sign::Program("crm_mon")),
-    ("postgresql", Sign::OfAnyVersion("postgresql", "bin/initdb")),
-    ("python3", Sign::Program("python3")),
-    ("redis-server", Sign::Program("redis-server")),
-    ("resource-agents", Sign::File("lib/ocf/resource.d/heartbeat/Dummy")),
-    ("resource-agents-paf", Sign::File("lib/ocf/resource.d/heartbeat/pgsqlms")),
-    ("rpm", Sign::Program("rpmbuild")),
-    ("samba", Sign::Program("smbd")),
-    ("smbclient", Sign::Program("smbclient")),
-    ("systemd", Sign::Program("systemctl")),
-    ("xfsprogs", Sign::Program("mkfs.xfs")),
+const PACKAGES: [(&str, Marker); 39] = [
+    ("aide", Marker::Program("aide")),
+    ("apache2-bin", Marker::Program("apache2")),
+    ("bind9", Marker::Program("named")),
+    ("bind9-dnsutils", Marker::Program("nsupdate")),
+    ("bindfs", Marker::Program("bindfs")),
+    ("btrfs-progs", Marker::Program("mkfs.btrfs")),
+    ("chromium", Marker::Program("chromium")),
+    ("conntrackd", Marker::Program("conntrackd")),
+    ("corosync", Marker::Program("corosync")),
+    ("curl", Marker::Program("curl")),
+    ("dosfstools", Marker::Program("mkfs.vfat")),
+    ("drbd-utils", Marker::File("lib/ocf/resource.d/linbit/drbd")),
+    ("e2fsprogs", Marker::Program("mkfs.ext4")),
+    ("fence-agents", Marker::Program("fence_dummy")),
+    ("gcc", Marker::Program("cc")),
+    ("haproxy", Marker::Program("haproxy")),
+    ("iproute2", Marker::Program("ip")),
+    ("kmod", Marker::Program("modprobe")),
+    ("libc6-dev", Marker::File("include/stdio.h")),
+    ("libfaketime", Marker::Library("faketime/libfaketimeMT.so.1")),
+    ("libnfs-utils", Marker::Program("nfs-ls")),
+    ("mariadb-server", Marker::Program("mariadbd")),
+    ("mmdebstrap", Marker::Program("mmdebstrap")),
+    ("nfs-ganesha", Marker::Program("ganesha.nfsd")),
+    ("nfs-ganesha-vfs", Marker::Library("ganesha/libfsalvfs.so")),
+    ("nftables", Marker::Program("nft")),
+    ("nginx-light", Marker::Program("nginx")),
+    ("pacemaker", Marker::Program("pacemakerd")),
+    ("pacemaker-cli-utils", Marker::Program("crm_mon")),
+    ("postgresql", Marker::Versioned("postgresql", "bin/initdb")),
+    ("python3", Marker::Program("python3")),
+    ("redis-server", Marker::Program("redis-server")),
+    ("resource-agents", Marker::File("lib/ocf/resource.d/heartbeat/Dummy")),
+    ("resource-agents-paf", Marker::File("lib/ocf/resource.d/heartbeat/pgsqlms")),
+    ("rpm", Marker::Program("rpmbuild")),
+    ("samba", Marker::Program("smbd")),
+    ("smbclient", Marker::Program("smbclient")),
+    ("systemd", Marker::Program("systemctl")),
+    ("xfsprogs", Marker::Program("mkfs.xfs")),
 ];
 
 /// Packages without which nothing can be built.
@@ -76,23 +75,23 @@ const INSTALL: &str = include_str!("install.sh");
 
 /// Packages by name, each with the reasons for which it is needed.
 #[derive(Default)]
-pub(crate) struct Wanted(BTreeMap<String, BTreeSet<String>>);
+pub(crate) struct Packages(BTreeMap<String, BTreeSet<String>>);
 
-impl Wanted {
+impl Packages {
     /// The packages that every build needs.
-    pub(crate) fn to_build() -> Self {
-        let mut wanted = Self::default();
+    pub(crate) fn for_build() -> Self {
+        let mut packages = Self::default();
         for package in BUILD {
-            wanted.add(package, "compiling and linking");
+            packages.add(package, "compiling and linking");
         }
-        wanted
+        packages
     }
 
     pub(crate) fn add(&mut self, package: &str, reason: &str) {
         self.0.entry(package.to_owned()).or_default().insert(reason.to_owned());
     }
 
-    /// Installs the missing packages where that is possible, after it has printed them with their reasons.
+    /// Prints the missing packages with their reasons, and installs them if possible.
     pub(crate) fn ensure(&self) -> Result<(), Failure> {
         let missing = self.missing()?;
         if missing.is_empty() {
@@ -102,19 +101,19 @@ impl Wanted {
         for package in &missing {
             eprintln!("  {package:<20} {}", self.reason(package));
         }
-        let by_hand = format!("apt-get install --no-install-recommends {}", missing.join(" "));
+        let command = format!("apt-get install --no-install-recommends {}", missing.join(" "));
         if !may_install() {
-            eprintln!("To install them on Debian or Ubuntu, as root:\n    {by_hand}");
+            eprintln!("To install them on Debian or Ubuntu, as root:\n    {command}");
         } else {
-            eprintln!("Installing them, without starting any service:\n    {by_hand}");
+            eprintln!("Installing them, without starting any service:\n    {command}");
             install(&missing);
         }
         let missing = self.missing()?;
         if let Some(package) = missing.iter().find(|package| BUILD.contains(package)) {
-            return Err(format!("nothing can be built without {package}; install it and try again").into());
+            return Err(format!("the build needs {package}; install it and try again").into());
         }
         if !missing.is_empty() {
-            eprintln!("Without {}, what needs them is skipped.", missing.join(", "));
+            eprintln!("Tests that need these packages are skipped: {}", missing.join(", "));
         }
         Ok(())
     }
@@ -123,10 +122,10 @@ impl Wanted {
         let mut missing = Vec::new();
         for package in self.0.keys() {
             let known = PACKAGES.iter().find(|(name, _)| name == package);
-            let Some((_, sign)) = known else {
+            let Some((_, marker)) = known else {
                 return Err(format!("xtask/src/prereqs.rs does not list the package `{package}`").into());
             };
-            if !sign.is_there() {
+            if !marker.exists() {
                 missing.push(package.as_str());
             }
         }
@@ -144,26 +143,24 @@ impl Wanted {
     }
 }
 
-impl Sign {
-    fn is_there(&self) -> bool {
+impl Marker {
+    fn exists(&self) -> bool {
         match self {
-            Self::Program(name) => search_path().iter().any(|folder| folder.join(name).is_file()),
+            Self::Program(name) => search_path().iter().any(|dir| dir.join(name).is_file()),
             Self::File(path) => Path::new("/usr").join(path).is_file(),
-            Self::OfAnyVersion(folder, path) => {
-                let versions =
-                    fs::read_dir(Path::new("/usr/lib").join(folder)).into_iter().flatten().flatten();
+            Self::Versioned(dir, path) => {
+                let versions = fs::read_dir(Path::new("/usr/lib").join(dir)).into_iter().flatten().flatten();
                 versions.map(|entry| entry.path().join(path)).any(|file| file.is_file())
             }
             Self::Library(path) => {
-                let folders =
-                    fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
-                folders.chain(["/usr/lib64".into()]).any(|folder| folder.join(path).is_file())
+                let dirs = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
+                dirs.chain(["/usr/lib64".into()]).any(|dir| dir.join(path).is_file())
             }
         }
     }
 }
 
-/// The search path, with the folders of the administrator's programs even if they are not in it.
+/// The search path, extended by the `sbin` directories.
 fn search_path() -> Vec<PathBuf> {
     let given = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&given).chain(["/usr/local/sbin".into(), "/usr/sbin".into(), "/sbin".into()]).collect()
@@ -175,16 +172,16 @@ pub(crate) fn is_root() -> bool {
 }
 
 fn may_install() -> bool {
-    is_root() && Sign::Program("apt-get").is_there()
+    is_root() && Marker::Program("apt-get").exists()
 }
 
-/// Failing is no error here: what is still missing afterwards decides.
+/// A failure is not an error here: the caller checks which packages are still missing.
 fn install(packages: &[&str]) {
     let installed =
         Command::new("sh").args(["-c", INSTALL, "install"]).args(packages).stdin(Stdio::null()).status();
     match installed {
         Ok(status) if status.success() => {}
-        Ok(status) => eprintln!("apt-get did not succeed: {status}"),
+        Ok(status) => eprintln!("apt-get failed: {status}"),
         Err(error) => eprintln!("could not start sh: {error}"),
     }
 }

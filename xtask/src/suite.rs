@@ -1,58 +1,118 @@
-//! All tests, and simulations with new seeds.
+//! Runs the test tiers, and simulations with new seeds.
 //!
-//! Nextest where it is installed, because it runs tests of different binaries beside each other; cargo's own runner
-//! elsewhere. Tests that a machine cannot run name themselves in a file, which is printed at the end.
+//! Uses nextest where it is installed, because it runs the tests of different binaries in parallel, and Cargo's own
+//! runner elsewhere. A test that the machine cannot run appends its name to a file, which is printed at the end.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::cargo::{self, target_dir};
+use crate::releases::RELEASES;
+use crate::tiers::Tier;
 use crate::{Failure, needs};
 
-/// Optimises the crates that simulations and searches run on.
-const BUILD: &str = ".config/tests.toml";
+/// Optimises the crates in which simulations and searches spend their time.
+const BUILD_CONFIG: &str = ".config/tests.toml";
 
 /// Read by `lab::skip`.
 const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
 
+/// Makes simulations, property tests and fuzz targets run their full number of cases.
+const FULL_RUN: &str = "STEADFAST_FULL_TESTS";
+
 /// Names the object store for the tests of `vote-storage`.
 const S3_SERVER: &str = "STEADFAST_S3_SERVER";
 
-/// The crates whose tests draw from seeds, and the word in the names of those tests.
-const SEEDED: [&str; 7] = ["--package", "sim", "--package", "lease", "--package", "planner", "seeds"];
+/// The crates with seeded tests, and the word in the names of those tests.
+const SEEDED_TESTS: [&str; 7] = ["--package", "sim", "--package", "lease", "--package", "planner", "seeds"];
 
-/// Seeds in one round of `test --long`: some minutes on two processors.
-const ROUND: u64 = 200;
+/// Seeds in one round of `test --long`: a few minutes on two CPUs.
+const SEEDS_PER_ROUND: u64 = 200;
 
-pub(crate) fn run(args: &[&str]) -> Result<(), Failure> {
-    if let ["--long", rest @ ..] = args {
-        return run_new_seeds(rest);
+/// Environment variables for the tests.
+type Variables = Vec<(&'static str, OsString)>;
+
+/// Runs the tests of a tier. `args` go to the test runner.
+pub(crate) fn run(tier: Tier, args: &[&str]) -> Result<(), Failure> {
+    needs::for_tests(tier, args).ensure()?;
+    let mut variables = release_programs(tier == Tier::Full && args.is_empty())?;
+    variables.extend(accessibility_checker().map(|script| ("STEADFAST_AXE", script.into())));
+    if tier == Tier::Full {
+        variables.push((FULL_RUN, "1".into()));
+        variables.extend(object_store().map(|program| (S3_SERVER, program.into())));
     }
-    needs::of_tests(args).ensure()?;
-    let skipped = target_dir().join("skipped-tests.log");
-    fs::write(&skipped, "").map_err(|error| format!("could not write {}: {error}", skipped.display()))?;
-    let mut all = runner();
-    if !args.iter().any(|arg| ["-p", "--package"].contains(arg)) {
-        all.push("--workspace");
-    }
-    all.extend(args);
-    let is_small = std::thread::available_parallelism().is_ok_and(|count| count.get() == 2);
-    if is_small && args.is_empty() && all.contains(&"nextest") {
-        all.extend(["--profile", "two-processors"]);
-    }
-    let object_store = args.is_empty().then(object_store).flatten();
-    let mut variables = vec![(SKIPPED_LOG, skipped.as_os_str())];
-    variables.extend(object_store.as_ref().map(|program| (S3_SERVER, program.as_os_str())));
-    let axe = args.is_empty().then(accessibility_checker).flatten();
-    variables.extend(axe.as_ref().map(|script| ("STEADFAST_AXE", script.as_os_str())));
-    let tested = cargo::run_with(&all, &variables);
-    print!("{}", fs::read_to_string(&skipped).unwrap_or_default());
-    tested
+    run_tests(tier, args, variables)
 }
 
-/// SeaweedFS from conda-forge, installed below `target` where there is `micromamba`: Debian has no object store with
+/// Runs the lifecycle of the installed OCF agents whose names contain one of `words`, or of all.
+pub(crate) fn run_agents(words: &[&str]) -> Result<(), Failure> {
+    needs::for_tests(Tier::Full, &["-p", "steadfast"]).ensure()?;
+    run_tests(Tier::Full, &["agents"], vec![("STEADFAST_AGENTS", words.join(" ").into())])
+}
+
+/// Runs the simulations with seeds that no earlier run used, until one fails or Ctrl-C is pressed.
+pub(crate) fn run_new_seeds(args: &[&str]) -> Result<(), Failure> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let first = match args {
+        [] => now.as_secs() * SEEDS_PER_ROUND,
+        [first] => first.parse().map_err(|_| format!("invalid first seed `{first}`: expected a number"))?,
+        _ => return Err("usage: cargo xtask test --long [FIRST_SEED]".to_owned().into()),
+    };
+    for from in (first..).step_by(usize::try_from(SEEDS_PER_ROUND).unwrap_or(usize::MAX)) {
+        let seeds = format!("{from}..{}", from.saturating_add(SEEDS_PER_ROUND));
+        eprintln!("seeds {seeds}; press Ctrl-C to stop");
+        run_tests(Tier::Full, &SEEDED_TESTS, vec![("STEADFAST_SEEDS", seeds.into())])?;
+    }
+    Ok(())
+}
+
+fn run_tests(tier: Tier, args: &[&str], mut variables: Variables) -> Result<(), Failure> {
+    let skipped = target_dir().join("skipped-tests.log");
+    fs::write(&skipped, "").map_err(|error| format!("could not write {}: {error}", skipped.display()))?;
+    variables.push((SKIPPED_LOG, skipped.clone().into()));
+    let (cargo_args, filters) = args.split_at(args.iter().position(|arg| *arg == "--").unwrap_or(args.len()));
+    let mut command = runner();
+    if !cargo_args.iter().any(|arg| ["-p", "--package"].contains(arg)) {
+        command.push("--workspace");
+    }
+    command.extend(cargo_args);
+    command.extend(["--", "--include-ignored"]);
+    command.extend(filters.iter().skip(1));
+    let excluded = tier.excluded_tests();
+    let skips: Vec<_> = excluded.iter().flat_map(|name| ["--skip", name]).collect();
+    eprintln!("$ cargo {} --skip ... ({} tests of other tiers and tasks)", command.join(" "), excluded.len());
+    let result = cargo::pass_through(cargo::command().args(command).args(skips).envs(variables));
+    print!("{}", fs::read_to_string(&skipped).unwrap_or_default());
+    result
+}
+
+fn runner() -> Vec<&'static str> {
+    if !cargo::has_subcommand("nextest") {
+        return vec!["test", "--lib", "--bins", "--tests", "--no-fail-fast", "--config", BUILD_CONFIG];
+    }
+    let mut runner = vec!["nextest", "run", "--no-fail-fast", "--config", BUILD_CONFIG];
+    if std::thread::available_parallelism().is_ok_and(|count| count.get() == 2) {
+        runner.extend(["--profile", "two-cpus"]);
+    }
+    runner
+}
+
+/// The released programs that the environment does not name already. With `build`, missing ones are built.
+fn release_programs(build: bool) -> Result<Variables, Failure> {
+    let mut variables = Variables::new();
+    for release in RELEASES.iter().filter(|release| std::env::var_os(release.variable).is_none()) {
+        if build && release.built_dir().is_none() {
+            release.build()?;
+        }
+        variables.extend(release.built_dir().map(|dir| (release.variable, dir.into())));
+    }
+    Ok(variables)
+}
+
+/// SeaweedFS from conda-forge, installed under `target` if `micromamba` is available. Debian has no object store with
 /// conditional writes.
 fn object_store() -> Option<PathBuf> {
     if std::env::var_os(S3_SERVER).is_some() {
@@ -67,7 +127,7 @@ fn object_store() -> Option<PathBuf> {
     program.is_file().then_some(program)
 }
 
-/// The script of axe-core, installed below `target` where there is `npm`.
+/// The axe-core script, installed under `target` if `npm` is available.
 fn accessibility_checker() -> Option<PathBuf> {
     let prefix = target_dir().join("axe");
     let script = prefix.join("node_modules/axe-core/axe.min.js");
@@ -77,44 +137,4 @@ fn accessibility_checker() -> Option<PathBuf> {
         Command::new("npm").args(install).arg(&prefix).status().ok()?;
     }
     script.is_file().then_some(script)
-}
-
-/// Runs the whole life of OCF agents, those with one of these words in their names or all. What is not installed is
-/// skipped by name.
-pub(crate) fn run_agents(words: &[&str]) -> Result<(), Failure> {
-    // With "agents" in their names.
-    let test = "agents";
-    let args =
-        ["test", "--config", BUILD, "--package", "steadfast", "--test", "all", test, "--", "--ignored"];
-    needs::of_tests(&["-p", "steadfast", "agents"]).ensure()?;
-    cargo::run_with(&args, &[("STEADFAST_AGENTS", words.join(" ").as_ref())])
-}
-
-/// Runs the simulations with seeds that no run has had, until one fails or Ctrl-C ends it.
-fn run_new_seeds(args: &[&str]) -> Result<(), Failure> {
-    let first = match args {
-        [] => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() * ROUND),
-        [first] => first
-            .parse()
-            .map_err(|_| format!("`{first}` is no seed; --long takes the first one, or nothing"))?,
-        _ => return Err("--long takes the first seed, or nothing".to_owned().into()),
-    };
-    let mut tests = runner();
-    tests.extend(SEEDED);
-    for from in (first..).step_by(usize::try_from(ROUND).unwrap_or(usize::MAX)) {
-        let seeds = format!("{from}..{}", from.saturating_add(ROUND));
-        eprintln!("seeds {seeds}; Ctrl-C ends this");
-        cargo::run_with(&tests, &[("STEADFAST_SEEDS", seeds.as_ref())])?;
-    }
-    Ok(())
-}
-
-fn runner() -> Vec<&'static str> {
-    let mut runner = if cargo::has("nextest") {
-        vec!["nextest", "run", "--no-fail-fast"]
-    } else {
-        vec!["test", "--lib", "--bins", "--tests", "--no-fail-fast"]
-    };
-    runner.extend(["--config", BUILD]);
-    runner
 }

@@ -9,6 +9,10 @@ use crate::common::{list, metadata, read, root, text};
 /// A crate's name, and the names of others.
 type Edges = BTreeMap<String, BTreeSet<String>>;
 
+/// A crate may depend on crates in its own directory and in those before it. Tests may use any crate.
+const LAYERS: [&str; 5] =
+    ["crates/core/", "crates/components/", "crates/resources/", "crates/program/", "crates/testing/"];
+
 /// Crates of pure decisions: values in, values out.
 const PURE: [&str; 10] = [
     "articles",
@@ -23,13 +27,13 @@ const PURE: [&str; 10] = [
     "store",
 ];
 
-/// What would let a pure crate wait, listen or send by itself. `store` holds the raft engine, which
+/// Dependencies that would let a pure crate wait or do I/O. `store` holds the raft engine, which
 /// is generic over a runtime; the runtime itself stays outside.
 const IMPURE: [&str; 9] =
     ["axum", "hyper", "hyper-util", "openraft", "rand", "rustls", "tokio", "tokio-rustls", "tower"];
 
 /// The exceptions: crate, dependency.
-const PURE_ALL_THE_SAME: [(&str, &str); 1] = [("store", "openraft")];
+const PURITY_EXCEPTIONS: [(&str, &str); 1] = [("store", "openraft")];
 
 /// The rows of the table `| Path | Purpose | May depend on |`: path, and the crates it may use.
 fn table(markdown: &str) -> BTreeMap<String, BTreeSet<String>> {
@@ -63,7 +67,7 @@ fn names(cell: &str) -> BTreeSet<String> {
     names.filter(|name| !["", "-", "–", "—"].contains(&name.as_str())).collect()
 }
 
-/// What the manifests say: path and name of each crate, and its edges within the workspace.
+/// From the manifests: path and name of each crate, and its edges within the workspace.
 struct Workspace {
     names: BTreeMap<String, String>,
     normal: Edges,
@@ -78,8 +82,8 @@ fn workspace() -> Workspace {
     for package in list(&metadata, "packages") {
         let name = text(package, "name").to_owned();
         let manifest = Path::new(text(package, "manifest_path"));
-        let folder = manifest.parent().expect("it is in a folder");
-        let path = folder.strip_prefix(root()).expect("it is in the workspace");
+        let dir = manifest.parent().expect("a manifest is in a directory");
+        let path = dir.strip_prefix(root()).expect("it is in the workspace");
         names.insert(path.to_string_lossy().into_owned(), name.clone());
         for edges in [&mut normal, &mut tests_too, &mut outside] {
             edges.entry(name.clone()).or_default();
@@ -133,7 +137,21 @@ fn a_crate_depends_only_on_what_its_row_lists() {
 }
 
 #[test]
-fn tests_make_no_circles() {
+fn directories_depend_on_each_other_in_one_direction() {
+    let workspace = workspace();
+    let layer_of = |name: &String| {
+        let (path, _) = workspace.names.iter().find(|(_, known)| *known == name).expect("a workspace member");
+        LAYERS.iter().position(|layer| path.starts_with(layer)).unwrap_or(LAYERS.len())
+    };
+    for (from, dependencies) in &workspace.normal {
+        for to in dependencies {
+            assert!(layer_of(to) <= layer_of(from), "{from} depends on {to}, against the order {LAYERS:?}");
+        }
+    }
+}
+
+#[test]
+fn dev_dependencies_form_no_cycles() {
     let edges = workspace().tests_too;
     for start in edges.keys() {
         let mut seen = BTreeSet::new();
@@ -153,13 +171,13 @@ fn pure_crates_cannot_wait_listen_or_send() {
     for name in PURE {
         let dependencies = outside.get(name).unwrap_or_else(|| panic!("no crate is named {name}"));
         for impure in IMPURE.iter().filter(|impure| dependencies.contains(**impure)) {
-            assert!(PURE_ALL_THE_SAME.contains(&(name, impure)), "{name} is pure, but depends on {impure}");
+            assert!(PURITY_EXCEPTIONS.contains(&(name, impure)), "{name} is pure, but depends on {impure}");
         }
     }
 }
 
 #[test]
-fn the_table_is_read_as_people_read_it() {
+fn crate_table_is_parsed() {
     let markdown = "text\n\n| Path | Purpose | May depend on |\n|---|---|---|\n\
         | `crates/a` | Words, and more. | – |\n| `crates/b` | B | `a`, c (tests, mostly) |\n\n| `x` | y | z |\n";
     let table = table(markdown);

@@ -1,5 +1,7 @@
 //! The packaged unit of systemd has the settings that nodes depend on, and systemd understands all of them.
 
+// needs-packages: systemd
+
 use crate::common::{read, root};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -47,15 +49,15 @@ fn the_unit_has_the_settings_that_nodes_depend_on() {
 }
 
 #[test]
+#[ignore = "cargo xtask test"]
 fn systemd_understands_the_unit() {
     let unit = read(Path::new(UNIT)).replace("/usr/bin/steadfast", "/bin/true");
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("steadfast.service");
     std::fs::write(&file, unit.replace("Documentation=man:steadfast(1)\n", "")).expect("written");
-    let Ok(output) = Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&file).output() else {
-        return eprintln!("SKIPPED systemd_understands_the_unit: systemd-analyze is not installed");
-    };
-    let said = String::from_utf8_lossy(&output.stderr);
-    // It also speaks of the units of this machine.
-    let complaints: Vec<_> = said.lines().filter(|line| line.contains("steadfast.service")).collect();
+    let output = Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&file).output();
+    let output = output.expect("systemd-analyze is installed");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    // It also reports problems in this machine's own units.
+    let complaints: Vec<_> = stderr.lines().filter(|line| line.contains("steadfast.service")).collect();
     assert_eq!(complaints, Vec::<&str>::new(), "in {}", root().join(UNIT).display());
 }

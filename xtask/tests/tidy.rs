@@ -1,5 +1,5 @@
-//! Habits that no compiler holds: sizes, headers, leftovers. The lists of exceptions are ratchets:
-//! an entry that is no longer needed fails too, so they only get shorter.
+//! Rules that no compiler checks: sizes, file headers, leftovers. The lists of exceptions are ratchets: an entry that is
+//! no longer needed fails the test too.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ const LONG_FILES: [(&str, &str); 0] = [];
 /// No function may be longer than this, whatever [`LONG_FUNCTIONS`] says.
 const LONG_FUNCTION_LINES_MAX: usize = 100;
 
-/// Functions that are still longer than [`FUNCTION_LINES_MAX`]: the name of the file without its folders, and the
+/// Functions that are still longer than [`FUNCTION_LINES_MAX`]: the name of the file without its directory, and the
 /// function. Entries are only removed.
 const LONG_FUNCTIONS: [(&str, &str); 9] = [
     ("alarms.rs", "alarms"),
@@ -32,27 +32,30 @@ const LONG_FUNCTIONS: [(&str, &str); 9] = [
     ("within.rs", "up"),
 ];
 
-/// What has no business in a finished text. Put together here, so that this file is clean itself.
+/// Markers of unfinished work. Assembled at run time, so that this file does not contain them.
 fn leftovers() -> [String; 5] {
     ["/wo rk/", "TO DO", "FIX ME", "XX X", "db g!"].map(|word| word.replace(' ', ""))
 }
 
-/// The part of a source file that is not its unit tests.
-fn product(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().take_while(|line| *line != "#[cfg(test)]")
+/// The lines of a source file before its inline module of unit tests.
+pub(crate) fn product(text: &str) -> impl Iterator<Item = &str> {
+    let lines: Vec<_> = text.lines().collect();
+    let starts_tests = |pair: &[&str]| pair[0] == "#[cfg(test)]" && pair[1].ends_with("mod tests {");
+    let end = lines.windows(2).position(starts_tests).unwrap_or(lines.len());
+    lines.into_iter().take(end)
 }
 
-/// Unit tests that were given a file of their own.
+/// Whether the file contains only tests.
 fn is_test_file(path: &Path) -> bool {
     path.iter().any(|part| part == "tests" || part == "tests.rs")
 }
 
-fn product_files() -> impl Iterator<Item = PathBuf> {
+pub(crate) fn product_files() -> impl Iterator<Item = PathBuf> {
     sources().into_iter().filter(|path| !is_test_file(path))
 }
 
 #[test]
-fn files_have_one_purpose_as_far_as_their_length_shows() {
+fn files_stay_within_the_line_limit() {
     let allowed: BTreeSet<_> = LONG_FILES.iter().map(|(file, _)| (*file).to_owned()).collect();
     let lines = |path: &PathBuf| product(&read(path)).count();
     let long: Vec<_> = product_files().map(|path| (lines(&path), path)).collect();
@@ -62,7 +65,7 @@ fn files_have_one_purpose_as_far_as_their_length_shows() {
 }
 
 #[test]
-fn functions_fit_a_screen() {
+fn functions_stay_within_the_line_limit() {
     let mut long = BTreeSet::new();
     for path in product_files() {
         let text = read(&path);
@@ -97,7 +100,7 @@ fn functions(lines: &[&str]) -> Vec<(String, usize)> {
     found
 }
 
-fn function_name(line: &str) -> Option<String> {
+pub(crate) fn function_name(line: &str) -> Option<String> {
     let mut words = line.trim_start().split(' ');
     let modifiers = ["pub", "pub(crate)", "pub(super)", "async", "const", "unsafe", "extern", "\"C\""];
     let word = words.find(|word| !modifiers.contains(word))?;
@@ -106,22 +109,23 @@ fn function_name(line: &str) -> Option<String> {
 }
 
 #[test]
-fn every_source_file_begins_by_saying_what_it_is() {
-    let silent: Vec<_> = sources().into_iter().filter(|path| !read(path).starts_with("//! ")).collect();
-    assert!(silent.is_empty(), "they do not begin with a `//!` header: {silent:?}");
+fn every_source_file_has_a_header() {
+    let missing: Vec<_> = sources().into_iter().filter(|path| !read(path).starts_with("//! ")).collect();
+    assert!(missing.is_empty(), "files without a `//!` header: {missing:?}");
 }
 
 /// Examples in comments would need a build and a run of their own for each crate.
 #[test]
-fn code_in_comments_is_no_test() {
+fn comments_contain_no_doctests() {
     let mut found = String::new();
     for path in sources() {
         let text = read(&path);
         let fences = (1..)
             .zip(text.lines())
             .filter(|(_, line)| line.trim_start().starts_with("//") && line.contains("```"));
-        for (number, line) in
-            fences.step_by(2).filter(|(_, line)| !["```text", "```toml"].iter().any(|it| line.ends_with(it)))
+        for (number, line) in fences
+            .step_by(2)
+            .filter(|(_, line)| !["```text", "```toml"].iter().any(|fence| line.ends_with(fence)))
         {
             found +=
                 &format!("{}:{number}: begin it with ```text, and write a test: {line}\n", path.display());
@@ -131,7 +135,7 @@ fn code_in_comments_is_no_test() {
 }
 
 #[test]
-fn nothing_is_left_over() {
+fn no_markers_of_unfinished_work() {
     let mut found = String::new();
     for path in written_files() {
         for (number, line) in (1..).zip(read(&path).lines()) {
@@ -143,7 +147,7 @@ fn nothing_is_left_over() {
     assert!(found.is_empty(), "{found}");
 }
 
-/// Whether the word stands there for itself, not as a part of a longer one.
+/// Whether the word occurs on its own, not as part of a longer word.
 fn has_word(line: &str, word: &str) -> bool {
     let in_word = |char: Option<char>| char.is_some_and(char::is_alphanumeric);
     line.match_indices(word).any(|(at, _)| {
@@ -156,7 +160,7 @@ fn has_word(line: &str, word: &str) -> bool {
 }
 
 #[test]
-fn lengths_are_counted_as_people_count_them() {
+fn function_length_includes_signature_and_closing_brace() {
     let text = "fn one() {}\n\npub(crate) async fn five<T>(\n    t: T,\n) {\n    t;\n}\n\n\
         trait T {\n    fn none(&self);\n    fn three() {\n        ();\n    }\n}\n";
     let lines: Vec<_> = text.lines().collect();
@@ -165,8 +169,27 @@ fn lengths_are_counted_as_people_count_them() {
 }
 
 #[test]
-fn words_are_found_as_words() {
+fn words_match_only_at_word_boundaries() {
     assert!(has_word("mktemp x.YY", "YY"));
     assert!(!has_word("mktemp x.YYY", "YY"));
     assert!(has_word("\"/a/b\"", "/a/"));
+}
+
+#[test]
+fn product_code_continues_after_a_declared_test_module() {
+    let text = "#[cfg(test)]\nmod tests;\nfn product() {}\n#[cfg(test)]\nmod tests {\n}\n";
+    assert_eq!(product(text).last(), Some("fn product() {}"));
+}
+
+/// A test runner hides what a passing test prints, so such a line would be a silent skip.
+#[test]
+fn tests_skip_only_through_the_lab() {
+    let marker = ["SKIP", "PED"].concat();
+    let allowed = ["crates/resources/lab/src/", "crates/testing/bench/", "crates/program/steadfast/src/demo"];
+    let files = written_files().into_iter().filter(|path| path.extension().is_some_and(|ext| ext == "rs"));
+    let offenders: Vec<_> = files
+        .filter(|path| !allowed.iter().any(|prefix| path.to_string_lossy().starts_with(prefix)))
+        .filter(|path| read(path).lines().any(|line| has_word(line, &marker) && !line.contains("_LOG")))
+        .collect();
+    assert!(offenders.is_empty(), "use `lab::skip` in {offenders:?}");
 }

@@ -36,19 +36,18 @@ pub(crate) fn text<'v>(value: &'v Value, key: &str) -> &'v str {
     value[key].as_str().unwrap_or_default()
 }
 
-/// The files that people wrote, as paths from the root: what is built and what git keeps is not
-/// among them.
+/// All text files outside `target` and `.git`, as paths from the root.
 pub(crate) fn written_files() -> Vec<PathBuf> {
     let root = root();
     let mut files = Vec::new();
-    let mut folders = vec![root.clone()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("readable").flatten() {
+    let mut dirs = vec![root.clone()];
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir).expect("readable").flatten() {
             let path = entry.path();
             let name = entry.file_name();
             if path.is_dir() {
                 if name != "target" && name != ".git" {
-                    folders.push(path);
+                    dirs.push(path);
                 }
             } else if is_text(&path) {
                 files.push(path.strip_prefix(&root).expect("it is below").to_owned());
