@@ -1,20 +1,19 @@
-//! The client: how the command line, the lab and programs talk to a node.
+//! The API client, used by the command line, the lab and other programs.
 //!
-//! There are two ways in. The local socket needs no proof beyond who the process is; it is the
-//! default on a node and never touches TLS, so that `status` costs milliseconds. From elsewhere,
-//! TLS 1.3 to any of several addresses: the cluster's authority is the only root, every node's
-//! certificate carries the one name [`SERVER_NAME`], and the caller proves itself with a bearer
-//! token or a client certificate. So no address has to be in any certificate, and a node keeps
-//! its certificate when its addresses change.
+//! There are two transports. The local Unix socket authenticates the caller by its peer credentials. It is
+//! the default on a node and does not use TLS, so `status` takes only milliseconds. Remote callers use
+//! TLS 1.3 to any of several addresses: the cluster CA is the only trust root, every node certificate has
+//! the DNS name [`SERVER_NAME`], and the caller authenticates with a bearer token or a client certificate.
+//! Certificates therefore contain no addresses, and a node keeps its certificate when its addresses change.
 //!
-//! A request goes to the first address that a connection can be made to. Once it was sent, a
-//! read is tried at the next address if no answer comes; a write never is, because nobody knows
-//! whether it was done ([`ClientError::Unanswered`]).
+//! A request is sent to the first address that accepts a connection. If no response arrives, a read is
+//! repeated at the next address. A write is never repeated, because it may already have been applied
+//! ([`ClientError::NoResponse`]).
 //!
-//! What it does not do: it keeps no connection between calls (a command makes one or two), it
-//! does not retry, and it does not speak HTTP/2.
+//! The client does not pool connections (a command makes only one or two calls), does not otherwise retry,
+//! and does not support HTTP/2.
 //!
-//! Read next: `calls` for what can be asked, [`ClientError`] for what can go wrong.
+//! See `calls` for the available requests and [`ClientError`] for the errors.
 
 mod calls;
 mod connect;
@@ -35,11 +34,11 @@ use connect::Way;
 use model::Endpoint;
 use std::path::PathBuf;
 
-/// The name that every node's certificate carries as its DNS name, whatever its addresses are.
-/// `.internal` is reserved for private use (ICANN, 2024), so no public name can collide with it.
+/// The DNS name in every node certificate, regardless of the node's addresses.
+/// `.internal` is reserved for private use (ICANN, 2024), so it cannot collide with a public name.
 pub const SERVER_NAME: &str = "node.steadfast.internal";
 
-/// A way to ask a cluster.
+/// A client for the API of a cluster.
 #[derive(Debug, Clone)]
 pub struct Client {
     way: Way,
@@ -47,22 +46,22 @@ pub struct Client {
 }
 
 impl Client {
-    /// Asks the daemon of this machine.
+    /// Creates a client that connects to the local daemon through its Unix socket.
     #[must_use]
     pub fn unix(socket: impl Into<PathBuf>) -> Self {
         Self { way: Way::Socket(socket.into()), if_revision: None }
     }
 
-    /// Its changes are refused if somebody has asked for another one since this revision.
+    /// Makes writes conditional: they are rejected if another change was requested after this revision.
     #[must_use]
     pub fn if_revision(self, if_revision: Option<u64>) -> Self {
         Self { if_revision, ..self }
     }
 
-    /// Asks the first of `addresses` that answers. `ca_pem` is the cluster's authority.
+    /// Creates a client that connects to the first reachable address. `ca_pem` is the cluster CA certificate.
     ///
     /// # Errors
-    /// [`InvalidCredential`]: one of the PEM texts cannot be used, and why; or no address is given.
+    /// [`CredentialError`] if `addresses` is empty, or the token, a certificate or the key is invalid.
     pub fn tls(addresses: Vec<Endpoint>, ca_pem: &str, auth: Auth) -> Result<Self, InvalidCredential> {
         if addresses.is_empty() {
             return Err(InvalidCredential::NoAddress);

@@ -1,15 +1,15 @@
 //! The HTTP API of a node: types, paths and a client.
 //!
-//! Version 1 lives under [`paths::V1`]. Every node serves all of it and answers for the whole
-//! cluster; a write is passed on to the leader. It is served on the local socket (whose peer must
-//! be root or the daemon's own user) and over TLS (with a client certificate or a bearer token).
-//! The command line has no other way in.
+//! Version 1 is served under [`paths::V1`]. Every node serves the entire API for the whole cluster and
+//! forwards writes to the leader. The API is available on the local socket (the peer must be root or the
+//! daemon's own user) and over TLS (with a client certificate or a bearer token). The command line has no
+//! other access to the cluster.
 //!
-//! The types here are a promise to scripts: fields are added, never renamed or removed
-//! (`docs/contract.md`). They are apart from the stored types on purpose: what is shown and what
-//! is stored change for different reasons.
+//! The types are a stable interface for scripts: fields may be added, but are never renamed or removed
+//! (`docs/contract.md`). They are deliberately separate from the stored types, because the API and the
+//! storage format change for different reasons.
 //!
-//! [`OPENAPI`] is the same promise for programs; a test in the daemon holds it against the routes.
+//! [`OPENAPI`] describes the same interface for programs. A test in the daemon checks it against the routes.
 
 pub mod client;
 pub mod paths;
@@ -21,7 +21,7 @@ pub use types::*;
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
 
-/// The word that JSON has for a variant of an enumeration.
+/// Returns the name of an enum variant as it appears in JSON, or `unknown` if it is not a string.
 pub fn word<T: serde::Serialize>(value: T) -> String {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(word)) => word,

@@ -1,33 +1,33 @@
-//! Paths of version 1.
+//! URL paths of API version 1. Each comment lists the methods as `METHOD request: response`.
 
 /// The prefix of every path of version 1.
 pub const V1: &str = "/v1";
 /// GET: [`crate::Status`].
 pub const STATUS: &str = "/v1/status";
-/// POST [`crate::InitRequest`]: [`crate::InitAnswer`].
+/// POST [`crate::InitRequest`]: [`crate::InitResponse`].
 pub const INIT: &str = "/v1/init";
-/// POST [`crate::JoinCommand`]: [`crate::JoinDone`].
+/// POST [`crate::JoinCommand`]: [`crate::JoinResponse`].
 pub const JOIN: &str = "/v1/join";
 /// POST: [`crate::ConsoleLink`].
 pub const CONSOLE: &str = "/v1/console";
-/// POST [`crate::TokenRequest`]: [`crate::TokenMade`]. GET: a list of [`crate::TokenShown`].
+/// POST [`crate::TokenRequest`]: [`crate::TokenResponse`]. GET: a list of [`crate::TokenInfo`].
 pub const TOKENS: &str = "/v1/tokens";
-/// POST [`crate::ApplyRequest`]: [`crate::ApplyAnswer`].
+/// POST [`crate::ApplyRequest`]: [`crate::ApplyResponse`].
 pub const APPLY: &str = "/v1/apply";
 /// GET: [`crate::Export`].
 pub const EXPORT: &str = "/v1/export";
-/// GET: a list of [`crate::NodeShown`]; below it, one node, and POST `{name}/evict`: [`crate::Changed`].
+/// GET: a list of [`crate::NodeStatus`]. GET `{name}`: one node. POST `{name}/evict`: [`crate::Changed`].
 pub const NODES: &str = "/v1/nodes";
-/// GET: a list of [`crate::GroupShown`]; below it, POST `{name}/online`, `{name}/offline`, `{name}/move`
+/// GET: a list of [`crate::GroupStatus`]. POST `{name}/online`, `{name}/offline`, `{name}/move`
 /// [`crate::MoveRequest`] and `{name}/maintenance` [`crate::MaintenanceRequest`]: [`crate::Changed`].
 pub const GROUPS: &str = "/v1/groups";
-/// Below it, POST `{group}/{resource}/` and a [`crate::ResourceVerb`]: [`crate::Changed`].
+/// POST `{group}/{resource}/{verb}`, where the verb is a [`crate::ResourceVerb`]: [`crate::Changed`].
 pub const RESOURCES: &str = "/v1/resources";
 /// POST: [`crate::Upgraded`].
 pub const UPGRADE: &str = "/v1/upgrade";
 /// POST [`crate::QuorumForce`]: [`crate::Changed`].
 pub const QUORUM_FORCE: &str = "/v1/quorum/force";
-/// GET: [`crate::ThirdVoteShown`], or nothing. POST [`crate::ThirdVoteRequest`] and DELETE: [`crate::Changed`].
+/// GET: [`crate::TiebreakerStatus`] or null. POST [`crate::TiebreakerRequest`] and DELETE: [`crate::Changed`].
 pub const THIRD_VOTE: &str = "/v1/quorum/third-vote";
 /// POST [`crate::MaintenanceRequest`]: [`crate::Changed`].
 pub const MAINTENANCE: &str = "/v1/maintenance";
@@ -35,36 +35,36 @@ pub const MAINTENANCE: &str = "/v1/maintenance";
 pub const EVENTS: &str = "/v1/events";
 /// GET with [`crate::EventQuery`]: server-sent events, one [`model::stored::EventRecord`] each.
 pub const EVENTS_STREAM: &str = "/v1/events/stream";
-/// GET with [`crate::TypeQuery`]: [`crate::Types`]; below it, one type: [`crate::TypeShown`].
+/// GET with [`crate::TypeQuery`]: [`crate::Types`]. GET `{name}`: [`crate::ResourceTypeInfo`].
 pub const TYPES: &str = "/v1/types";
-/// GET with [`crate::PlanQuery`]: what would be done, as `steadfast plan --json` prints it.
+/// GET with [`crate::PlanQuery`]: the plan, as `steadfast plan --json` prints it.
 pub const PLAN: &str = "/v1/plan";
 /// GET with [`crate::PlanInputsQuery`]: [`crate::PlanInputs`].
 pub const PLAN_INPUTS: &str = "/v1/plan/inputs";
-/// GET with [`crate::PlansQuery`]: [`crate::PlansMade`].
+/// GET with [`crate::PlansQuery`]: [`crate::PlanHistory`].
 pub const PLANS: &str = "/v1/plans";
-/// POST [`crate::CredentialRequest`]: [`crate::CredentialMade`]. GET: a list of
-/// [`crate::CredentialShown`]. DELETE below it: [`crate::Changed`].
+/// POST [`crate::CredentialRequest`]: [`crate::CredentialResponse`]. GET: a list of
+/// [`crate::CredentialInfo`]. DELETE `{name}`: [`crate::Changed`].
 pub const CREDENTIALS: &str = "/v1/credentials";
 /// GET with [`crate::ComponentsQuery`]: [`crate::Components`].
 pub const COMPONENTS: &str = "/v1/components";
-/// POST [`crate::Used`]: [`crate::Changed`].
+/// POST [`crate::ObservedUsage`]: [`crate::Changed`].
 pub const COMPONENTS_USED: &str = "/v1/components/used";
-/// GET with [`crate::BaselineQuery`]: [`crate::BaselineShown`]. POST [`crate::BaselineInstall`]: [`crate::Changed`].
+/// GET with [`crate::BaselineQuery`]: [`crate::BaselineInfo`]. POST [`crate::BaselineInstall`]: [`crate::Changed`].
 pub const BASELINE: &str = "/v1/baseline";
 /// GET: a list of [`crate::BaselineSummary`].
 pub const BASELINE_HISTORY: &str = "/v1/baseline/history";
 /// GET with [`crate::BaselineDiffQuery`]: [`crate::BaselineDiff`].
 pub const BASELINE_DIFF: &str = "/v1/baseline/diff";
-/// POST [`crate::BaselineWish`]: [`crate::BaselineDraft`].
+/// POST [`crate::BaselineDraftRequest`]: [`crate::BaselineDraft`].
 pub const BASELINE_DRAFT: &str = "/v1/baseline/draft";
-/// GET: a list of [`crate::SignerShown`]. POST [`crate::SignerRequest`]: [`crate::Changed`]. DELETE below it:
+/// GET: a list of [`crate::SignerInfo`]. POST [`crate::SignerRequest`]: [`crate::Changed`]. DELETE `{name}`:
 /// [`crate::Changed`].
 pub const SIGNERS: &str = "/v1/baseline/signers";
-/// GET: [`crate::RolloutShown`], or nothing. POST [`crate::RolloutRequest`]: [`crate::RolloutStarted`]; below it, POST
+/// GET: [`crate::RolloutStatus`] or null. POST [`crate::RolloutRequest`]: [`crate::RolloutStarted`]. POST
 /// `pause`, `resume` and `abort`: [`crate::Changed`].
 pub const ROLLOUT: &str = "/v1/rollout";
-/// POST the bytes of a bundle: [`crate::BundleOffered`].
+/// POST the content of a bundle file: [`crate::BundleInfo`].
 pub const BUNDLES: &str = "/v1/bundles";
 /// POST [`crate::BundleInstall`]: [`crate::RolloutStarted`].
 pub const BUNDLES_INSTALL: &str = "/v1/bundles/install";
@@ -76,11 +76,11 @@ pub const PREVIEW: &str = "/v1/preview";
 pub const VERDICTS: &str = "/v1/verdicts";
 /// GET: the single failures that would leave a group down.
 pub const CHECK: &str = "/v1/check";
-/// GET: the known failures that match.
+/// GET: the known problems that match the state of the cluster.
 pub const DOCTOR: &str = "/v1/doctor";
 /// GET: a server-sent event whenever the status has changed.
 pub const CHANGES: &str = "/v1/changes";
-/// GET: the sessions of browsers. DELETE: ends all.
+/// GET: the web console sessions. DELETE: ends all of them.
 pub const SESSIONS: &str = "/v1/sessions";
 /// GET: metrics for Prometheus.
 pub const METRICS: &str = "/metrics";

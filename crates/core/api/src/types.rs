@@ -1,4 +1,4 @@
-//! Types of requests and answers, one file per subject.
+//! Request and response types, one module per topic.
 
 mod admin;
 mod apply;

@@ -1,4 +1,4 @@
-//! The catalogue of verbs: the changes that can be previewed, with the role and the words of each.
+//! The catalogue of verbs: the changes that can be previewed, each with its required role and its texts.
 
 use model::stored::Role;
 use serde::{Deserialize, Serialize};
@@ -60,22 +60,22 @@ pub enum Verb {
     EndSessions,
 }
 
-/// The kind of thing that a verb acts on.
+/// The kind of object that a verb acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SubjectKind {
     /// A group.
     Group,
-    /// A group, or without a name the cluster.
+    /// A group, or the whole cluster if no name is given.
     GroupOrAll,
     /// `GROUP/RESOURCE`.
     Resource,
     /// A node.
     Node,
-    /// A node, or without a name the cluster.
+    /// A node, or the whole cluster if no name is given.
     NodeOrAll,
-    /// A path, a place or the name of a credential.
+    /// A path, a tiebreaker location or a credential name.
     Text,
-    /// It takes no subject.
+    /// The verb takes no subject.
     Nothing,
 }
 
@@ -84,32 +84,32 @@ pub enum SubjectKind {
 pub struct VerbEntry {
     /// The verb.
     pub verb: Verb,
-    /// The weakest role that may use it.
+    /// The least privileged role that may use the verb.
     pub role: Role,
-    /// The kind of its subject.
+    /// The kind of subject.
     pub subject: SubjectKind,
-    /// The words on its button.
+    /// The button label.
     pub title: &'static str,
-    /// Its effect, in a sentence or two.
+    /// A short description of the effect.
     pub meaning: &'static str,
-    /// The arguments of `steadfast` that do the same.
+    /// The equivalent arguments of the `steadfast` command.
     pub command: &'static str,
 }
 
 impl Verb {
-    /// Its entry in [`VERBS`].
+    /// Returns the verb's entry in [`VERBS`].
     #[must_use]
     pub fn entry(self) -> &'static VerbEntry {
         &VERBS[self as usize]
     }
 
-    /// Whether it cannot be undone, so that the console wants the subject typed.
+    /// Returns whether the verb cannot be undone. The console then requires the user to type the subject.
     #[must_use]
     pub fn is_final(self) -> bool {
         matches!(self, Self::ConfirmDown | Self::Evict)
     }
 
-    /// Whether it lowers the baseline, which is recorded with a reason.
+    /// Returns whether the verb lowers the baseline, which requires a reason for the record.
     #[must_use]
     pub fn needs_reason(self) -> bool {
         matches!(self, Self::Waive | Self::Rollback)
@@ -123,7 +123,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Group,
         title: "Move {subject}",
-        meaning: "It is stopped where it is, and started on the other node.",
+        meaning: "The group is stopped on its current node and started on the target node.",
         command: "group move {subject}",
     },
     VerbEntry {
@@ -131,7 +131,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Group,
         title: "Start {subject}",
-        meaning: "It is started on the best node. Its failures are forgotten.",
+        meaning: "The group is started on the best available node, and its failures are cleared.",
         command: "group online {subject}",
     },
     VerbEntry {
@@ -139,7 +139,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Group,
         title: "Stop {subject}",
-        meaning: "It stays down until somebody starts it again.",
+        meaning: "The group stays offline until it is started again manually.",
         command: "group offline {subject}",
     },
     VerbEntry {
@@ -147,7 +147,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::GroupOrAll,
         title: "Begin maintenance of {subject}",
-        meaning: "Nothing of it is started, stopped or moved, not even if it fails, until maintenance ends.",
+        meaning: "Its resources are not started, stopped or moved, even after a failure, until maintenance ends.",
         command: "maintenance on {subject}",
     },
     VerbEntry {
@@ -155,7 +155,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::GroupOrAll,
         title: "End maintenance of {subject}",
-        meaning: "It is started, stopped and moved again as its policies say.",
+        meaning: "Its resources are started, stopped and moved according to their policies again.",
         command: "maintenance off {subject}",
     },
     VerbEntry {
@@ -163,7 +163,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Resource,
         title: "Clear the failures of {subject}",
-        meaning: "It is tried again wherever it may run.",
+        meaning: "The cluster tries to start the resource again on any node where it may run.",
         command: "resource clear {subject}",
     },
     VerbEntry {
@@ -171,7 +171,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Resource,
         title: "Restart {subject}",
-        meaning: "It is stopped and started on its node, with the resources that need it.",
+        meaning: "The resource and the resources that depend on it are stopped and started on the same node.",
         command: "resource restart {subject}",
     },
     VerbEntry {
@@ -179,7 +179,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Resource,
         title: "Fail {subject}",
-        meaning: "The cluster reacts as if a check of it had failed.",
+        meaning: "The cluster reacts as if a health check of the resource had failed.",
         command: "resource fail {subject}",
     },
     VerbEntry {
@@ -187,7 +187,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Node,
         title: "Drain {subject}",
-        meaning: "Its groups move to other nodes, and it gets none until it is resumed.",
+        meaning: "The node's groups move to other nodes, and it receives no groups until it is resumed.",
         command: "node drain {subject}",
     },
     VerbEntry {
@@ -195,7 +195,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Node,
         title: "Pause {subject}",
-        meaning: "It keeps its groups, and gets no others until it is resumed.",
+        meaning: "The node keeps its groups but receives no new ones until it is resumed.",
         command: "node pause {subject}",
     },
     VerbEntry {
@@ -203,7 +203,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Node,
         title: "Resume {subject}",
-        meaning: "Groups that prefer this node may come back.",
+        meaning: "Groups that prefer this node may fail back to it.",
         command: "node resume {subject}",
     },
     VerbEntry {
@@ -211,8 +211,8 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Node,
         title: "Confirm that {subject} is off",
-        meaning: "Its groups start elsewhere at once. If the node is still running, they run twice, and shared \
-                  data is damaged. Look at the machine first.",
+        meaning: "The node's groups start on other nodes immediately. If the node is still running, they run on \
+                  two nodes at once (split brain) and corrupt shared data. First verify that the machine is off.",
         command: "node confirm-down {subject}",
     },
     VerbEntry {
@@ -220,7 +220,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Node,
         title: "Evict {subject}",
-        meaning: "The node loses its vote and its certificate. To come back it has to join anew.",
+        meaning: "The node loses its vote and its certificate. To return, it must join the cluster again.",
         command: "node evict {subject}",
     },
     VerbEntry {
@@ -228,7 +228,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::NodeOrAll,
         title: "Repair {subject}",
-        meaning: "The files of the baseline are restored, on one node at a time. Its groups move away first.",
+        meaning: "The baseline files are restored on one node at a time. Each node is drained first.",
         command: "repair --node {subject}",
     },
     VerbEntry {
@@ -236,7 +236,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Nothing,
         title: "Pause the rollout",
-        meaning: "The present node is finished, and no other is begun.",
+        meaning: "The current node is completed, and no further node is started.",
         command: "rollout pause",
     },
     VerbEntry {
@@ -244,7 +244,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Nothing,
         title: "Resume the rollout",
-        meaning: "It goes on with the next node, or tries the failed one again.",
+        meaning: "The rollout continues with the next node, or retries the node that failed.",
         command: "rollout resume",
     },
     VerbEntry {
@@ -252,7 +252,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Operator,
         subject: SubjectKind::Nothing,
         title: "Abort the rollout",
-        meaning: "It ends, and the unfinished node gets its former files back.",
+        meaning: "The rollout ends, and the previous files are restored on the unfinished node.",
         command: "rollout abort",
     },
     VerbEntry {
@@ -260,7 +260,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Nothing,
         title: "Capture a baseline",
-        meaning: "The files that the nodes have now count as validated.",
+        meaning: "The files currently on the nodes are recorded as validated.",
         command: "baseline capture",
     },
     VerbEntry {
@@ -268,7 +268,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Nothing,
         title: "Raise the baseline",
-        meaning: "The newer files that the nodes have now count as validated.",
+        meaning: "The newer files currently on the nodes are recorded as validated.",
         command: "baseline raise",
     },
     VerbEntry {
@@ -276,7 +276,8 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Text,
         title: "Waive {subject} for a day",
-        meaning: "This difference does not count for a day. Then there is an alarm, and it counts again.",
+        meaning: "This difference is ignored for one day. When the waiver expires, an alarm is raised and the \
+                  difference applies again.",
         command: "baseline waive {subject} --for 1d",
     },
     VerbEntry {
@@ -284,23 +285,23 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Nothing,
         title: "Roll the baseline back",
-        meaning: "One node after the other gets the files of the former baseline. Its groups move away first.",
+        meaning: "The files of the previous baseline are restored on one node at a time. Each node is drained first.",
         command: "baseline rollback",
     },
     VerbEntry {
         verb: Verb::SetThirdVote,
         role: Role::Administrator,
         subject: SubjectKind::Text,
-        title: "Give {subject} the third vote",
-        meaning: "Every node tries the place out first. Then either of two nodes may be lost.",
+        title: "Use {subject} as the tiebreaker",
+        meaning: "Every node tests the tiebreaker first. A two-node cluster then survives the loss of either node.",
         command: "quorum set {subject}",
     },
     VerbEntry {
         verb: Verb::ClearThirdVote,
         role: Role::Administrator,
         subject: SubjectKind::Nothing,
-        title: "Remove the third vote",
-        meaning: "Of two nodes, one votes alone afterwards. If that one is lost, the other stops too.",
+        title: "Remove the tiebreaker",
+        meaning: "In a two-node cluster, one node becomes the only voter. If that node is lost, the other stops too.",
         command: "quorum clear",
     },
     VerbEntry {
@@ -308,7 +309,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Text,
         title: "Revoke {subject}",
-        meaning: "Its holder is refused from then on, and its sessions end.",
+        meaning: "The credential is no longer accepted, and its sessions end.",
         command: "credential revoke {subject}",
     },
     VerbEntry {
@@ -316,7 +317,7 @@ pub static VERBS: [VerbEntry; 25] = [
         role: Role::Administrator,
         subject: SubjectKind::Nothing,
         title: "End all sessions",
-        meaning: "Every browser has to sign in again, this one too.",
+        meaning: "All users must sign in again, including you.",
         command: "session end-all",
     },
 ];

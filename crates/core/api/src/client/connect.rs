@@ -1,4 +1,4 @@
-//! Making a connection: to the local socket, or through TCP and TLS to one address.
+//! Opens connections to the local Unix socket, or over TCP and TLS to one address.
 
 use super::SERVER_NAME;
 use super::error::{Attempt, Cause};
@@ -17,20 +17,19 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
-/// How long one address may take to accept a connection, TLS included. A reachable host does it
-/// in milliseconds, a lost first SYN costs 1 s; a person with three addresses, two of them dead,
-/// waits 6 s at most.
+/// Timeout for connecting to one address, including the TLS handshake. A reachable host takes milliseconds,
+/// and a lost first SYN adds 1 s. With three addresses, two of them dead, the user waits at most 6 s.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 
-/// How long to wait before a full backlog of the local socket is tried again.
+/// Delay before connecting again when the listen backlog of the local socket is full.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(20);
 
-/// The way to a node.
+/// The transport used to reach a node.
 #[derive(Clone)]
 pub(super) enum Way {
     /// The local socket.
     Socket(PathBuf),
-    /// Any of these addresses.
+    /// TLS to any of these addresses.
     Network { addresses: Vec<Endpoint>, tls: TlsConnector, token: Option<Secret> },
 }
 
@@ -43,16 +42,16 @@ impl fmt::Debug for Way {
     }
 }
 
-/// One place of a way.
+/// A single connection target of a transport.
 pub(super) enum Place<'a> {
-    /// The socket.
+    /// The local socket.
     Socket(&'a Path),
-    /// An address, and how TLS is spoken there.
+    /// A network address and its TLS configuration.
     Address(Endpoint, &'a TlsConnector),
 }
 
 impl Way {
-    /// The places to try, in order.
+    /// Returns the targets in the order in which they are tried.
     pub(super) fn places(&self) -> Vec<Place<'_>> {
         match self {
             Self::Socket(path) => vec![Place::Socket(path)],
@@ -62,7 +61,7 @@ impl Way {
         }
     }
 
-    /// The bearer token to show.
+    /// Returns the bearer token to send, if any.
     pub(super) fn token(&self) -> Option<&Secret> {
         match self {
             Self::Socket(_) => None,
@@ -80,7 +79,7 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// A connection that requests can be sent on. It ends when this is dropped.
+/// An HTTP connection. Dropping it closes the connection.
 pub(super) struct Line {
     pub(super) sender: SendRequest<Outgoing>,
     pump: JoinHandle<()>,
@@ -93,13 +92,13 @@ impl Drop for Line {
 }
 
 impl Place<'_> {
-    /// A connection, or what happened instead.
+    /// Connects to the target, or returns the failed attempt.
     pub(super) async fn connect(&self) -> Result<Line, Attempt> {
-        let made = match timeout(CONNECT_MAX, self.open()).await {
-            Ok(made) => made,
+        let result = match timeout(CONNECT_MAX, self.open()).await {
+            Ok(result) => result,
             Err(_) => Err(Cause::ConnectTimedOut(CONNECT_MAX)),
         };
-        made.map_err(|cause| Attempt { place: self.to_string(), cause })
+        result.map_err(|cause| Attempt { place: self.to_string(), cause })
     }
 
     async fn open(&self) -> Result<Line, Cause> {
@@ -109,7 +108,7 @@ impl Place<'_> {
             }
             Self::Address(address, tls) => {
                 let stream = TcpStream::connect(address.0).await.map_err(|e| Cause::of_network(&e))?;
-                // A request is one small write that waits for its answer: nothing to gather.
+                // A request is one small write followed by a wait, so Nagle's algorithm has nothing to coalesce.
                 let _ = stream.set_nodelay(true);
                 let name = ServerName::try_from(SERVER_NAME).map_err(|e| Cause::Other(e.to_string()))?;
                 speak(tls.connect(name, stream).await.map_err(|e| Cause::of_network(&e))?).await
@@ -118,13 +117,13 @@ impl Place<'_> {
     }
 }
 
-/// Connects to the local socket. Unlike TCP, a full backlog is an error and not a wait; the
-/// caller's time limit ends the wait that is made of it here.
+/// Connects to the local socket. Unlike with TCP, a full backlog causes an error instead of a wait, so this
+/// function retries until the caller's timeout expires.
 async fn open_socket(path: &Path) -> io::Result<UnixStream> {
     loop {
         match UnixStream::connect(path).await {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => sleep(BACKLOG_PAUSE).await,
-            done => return done,
+            result => return result,
         }
     }
 }
@@ -132,7 +131,7 @@ async fn open_socket(path: &Path) -> io::Result<UnixStream> {
 async fn speak<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(stream: S) -> Result<Line, Cause> {
     let (sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| Cause::Broken(error.to_string()))?;
-    // An error of the connection is told by the request that it ends.
+    // A connection error is reported by the request that fails because of it.
     let pump = tokio::spawn(async move {
         let _ = connection.await;
     });

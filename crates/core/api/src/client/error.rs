@@ -1,32 +1,32 @@
-//! Errors between a caller and a node, in words that name the next step.
+//! Client errors, with their causes and a suggested next command.
 
 use crate::Problem;
 use std::fmt;
 use std::io;
 use std::time::Duration;
 
-/// The errors of a request.
+/// The reason why a request failed.
 #[derive(Debug)]
 pub enum ClientError {
-    /// Nobody could be asked; nothing was changed.
+    /// No node could be reached. Nothing was changed.
     Unreachable {
-        /// Every place that was tried, in order.
+        /// The failed attempts, in order.
         tried: Vec<Attempt>,
     },
-    /// The request was sent, and no answer came: nobody knows whether it was done.
+    /// The request was sent but no response arrived, so its outcome is unknown.
     Unanswered(Attempt),
-    /// A node answered that it did not do it, and why.
+    /// A node returned an error response.
     Problem(Box<Problem>),
-    /// Something answered that is not Steadfast, or not one that this version understands.
+    /// The response did not come from Steadfast, or came from an incompatible version.
     Foreign {
         /// The address or socket.
         place: String,
-        /// How that was noticed.
+        /// The defect in the response.
         why: String,
     },
 }
 
-/// One place that was tried, and what happened there.
+/// A failed attempt to reach one address or socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attempt {
     /// A socket's path, or an address and port.
@@ -39,63 +39,66 @@ pub struct Attempt {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
     /// The socket does not exist.
-    #[error("no such socket: the daemon is not running, or its `socket` is another path")]
+    #[error("no such socket: the daemon is not running, or its `socket` setting names a different path")]
     SocketMissing,
-    /// The socket exists, and nobody listens.
-    #[error("nobody listens on this socket: the daemon is not running any more")]
+    /// The socket exists, but no process is listening on it.
+    #[error("no process is listening on this socket: the daemon is no longer running")]
     SocketAbandoned,
-    /// The socket may not be used.
+    /// The caller has no permission to use the socket.
     #[error("permission denied: only root and the daemon's own user may use this socket")]
     PermissionDenied,
-    /// Nobody listens on the port.
-    #[error("connection refused: no daemon listens there")]
+    /// No process is listening on the port.
+    #[error("connection refused: no daemon is listening on this address")]
     Refused,
-    /// The connection did not come about in time.
-    #[error("no connection within {} s: the host is down, frozen, or behind a firewall that drops", .0.as_secs())]
-    ConnectTimedOut(Duration),
-    /// The connection stands, and no answer came in time.
-    #[error("no answer within {} s: the daemon is frozen or overloaded", .0.as_secs())]
-    AnswerTimedOut(Duration),
-    /// A node that this authority did not sign.
+    /// The connection was not established in time.
     #[error(
-        "it belongs to another cluster, or to none yet: this cluster's authority did not sign its certificate"
+        "connection timed out after {} s: the host is down or frozen, or a firewall drops the packets",
+        .0.as_secs()
+    )]
+    ConnectTimedOut(Duration),
+    /// The connection was established, but no response arrived in time.
+    #[error("no response within {} s: the daemon is frozen or overloaded", .0.as_secs())]
+    AnswerTimedOut(Duration),
+    /// The server certificate is not signed by the cluster CA.
+    #[error(
+        "the node belongs to another cluster, or to none yet: its certificate is not signed by this cluster's CA"
     )]
     OtherCluster,
-    /// A certificate that is not valid now.
-    #[error("its certificate is not valid at this machine's time: compare the clocks (`date -u`)")]
+    /// The server certificate has expired or is not yet valid.
+    #[error("the server certificate has expired or is not yet valid: compare the clocks (`date -u`)")]
     Clock,
-    /// Signed by the authority, and still not a node.
-    #[error("its certificate is of this cluster, but not that of a node")]
+    /// The server certificate is signed by the cluster CA but is not a node certificate.
+    #[error("the server certificate was issued by this cluster but is not a node certificate")]
     NotANode,
-    /// No TLS there.
-    #[error("what listens there does not speak TLS 1.3, so it is not Steadfast")]
+    /// The server does not support TLS 1.3.
+    #[error("the server does not support TLS 1.3, so it is not a Steadfast node")]
     NotTls,
-    /// The connection ended early.
-    #[error("the connection broke: {0}")]
+    /// The connection was closed prematurely.
+    #[error("connection lost: {0}")]
     Broken(String),
-    /// Anything else, in the system's words.
+    /// Any other error, with the system's message.
     #[error("{0}")]
     Other(String),
 }
 
 impl ClientError {
-    /// The action that failed, in a line.
+    /// Returns a one-line summary of the failure.
     #[must_use]
     pub fn what(&self) -> String {
         match self {
             Self::Unreachable { tried } if tried.iter().all(Attempt::is_local) => {
-                "the Steadfast daemon of this machine cannot be reached".to_owned()
+                "the local Steadfast daemon cannot be reached".to_owned()
             }
-            Self::Unreachable { .. } => "no node answers".to_owned(),
+            Self::Unreachable { .. } => "no node can be reached".to_owned(),
             Self::Unanswered(_) => {
-                "the request was sent, no answer came, and nobody knows whether it was done".to_owned()
+                "the request was sent but no response was received, so its outcome is unknown".to_owned()
             }
             Self::Problem(problem) => problem.message.clone(),
-            Self::Foreign { place, .. } => format!("{place} does not answer like a Steadfast node"),
+            Self::Foreign { place, .. } => format!("unexpected response from {place}"),
         }
     }
 
-    /// The reasons, a line for each place or reason.
+    /// Returns the causes, one line each.
     #[must_use]
     pub fn why(&self) -> Vec<String> {
         match self {
@@ -106,14 +109,14 @@ impl ClientError {
         }
     }
 
-    /// The command that helps, where one does.
+    /// Returns the suggested next command, if there is one.
     #[must_use]
     pub fn next(&self) -> Option<String> {
         match self {
             Self::Unreachable { tried } => tried.first().map(Attempt::next),
             Self::Unanswered(_) => Some("steadfast status".to_owned()),
             Self::Problem(problem) => problem.next.clone(),
-            Self::Foreign { .. } => Some("steadfast --version, here and on that node".to_owned()),
+            Self::Foreign { .. } => Some("steadfast --version, on this host and on that node".to_owned()),
         }
     }
 }
@@ -137,8 +140,7 @@ impl From<Problem> for ClientError {
 }
 
 impl Attempt {
-    /// Whether it was a socket of this machine: those have paths, and paths here are never relative
-    /// to a host.
+    /// Returns whether the target was a local socket. A socket path contains a `/`; an address never does.
     fn is_local(&self) -> bool {
         self.place.contains('/')
     }
@@ -147,9 +149,9 @@ impl Attempt {
         match self.cause {
             Cause::PermissionDenied => "the same command as root, for example with sudo".to_owned(),
             Cause::OtherCluster | Cause::NotANode => {
-                "steadfast credential create NAME --out DIR, on a node of the cluster you mean".to_owned()
+                "steadfast credential create NAME --out DIR, on a node of the intended cluster".to_owned()
             }
-            Cause::Clock => "date -u, here and on that node".to_owned(),
+            Cause::Clock => "date -u, on this host and on that node".to_owned(),
             _ if self.is_local() => "systemctl status steadfast; without systemd: steadfast run".to_owned(),
             _ => "steadfast status, on one of these hosts".to_owned(),
         }
@@ -163,7 +165,7 @@ impl fmt::Display for Attempt {
 }
 
 impl Cause {
-    /// Why a socket could not be connected to.
+    /// Classifies an error from connecting to the local socket.
     pub(super) fn of_socket(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::NotFound => Self::SocketMissing,
@@ -173,7 +175,7 @@ impl Cause {
         }
     }
 
-    /// Why an address could not be connected to, by TCP or by TLS.
+    /// Classifies a TCP or TLS error from connecting to an address.
     pub(super) fn of_network(error: &io::Error) -> Self {
         if let Some(tls) = tls_error(error) {
             return Self::of_tls(tls);
@@ -181,7 +183,7 @@ impl Cause {
         match error.kind() {
             io::ErrorKind::ConnectionRefused => Self::Refused,
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-                Self::Broken("it was closed before it was established".to_owned())
+                Self::Broken("the server closed the connection during setup".to_owned())
             }
             _ => Self::Other(error.to_string()),
         }
@@ -190,7 +192,7 @@ impl Cause {
     fn of_tls(error: &rustls::Error) -> Self {
         use rustls::{CertificateError as Bad, Error};
         match error {
-            // Authorities of two clusters may bear one name: then the name fits and the signature does not.
+            // The CAs of two clusters may have the same name. The issuer then matches, but the signature does not.
             Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => Self::OtherCluster,
             Error::InvalidCertificate(
                 Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. },
@@ -202,14 +204,14 @@ impl Cause {
     }
 }
 
-/// The TLS error inside an error, at whatever depth.
+/// Searches the source chain of an error for a TLS error.
 pub(super) fn tls_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
     let mut next = Some(error);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref::<rustls::Error>() {
             return Some(found);
         }
-        // `io::Error` keeps what it wraps out of `source()`.
+        // `io::Error::source()` skips the error that it wraps.
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         if let Some(found) = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
             return Some(found);

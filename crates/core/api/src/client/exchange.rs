@@ -1,4 +1,4 @@
-//! One request and its answer, with a bound on time and size.
+//! Sends one request and reads its response, with a timeout and a size limit.
 
 use super::connect::{Line, Place};
 use super::error::{Attempt, Cause, ClientError, tls_error};
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The longest answer that is read. 10,000 events of the longest kind are below 20 MiB.
+/// The maximum size of a response body. 10,000 events of the longest kind take less than 20 MiB.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// A request to a node.
@@ -24,91 +24,91 @@ pub(super) struct Ask {
     method: Method,
     path: String,
     body: Bytes,
-    /// What is sent instead of the body.
+    /// A file to send instead of `body`.
     file: Option<PathBuf>,
     accept: &'static str,
     answer_max: Duration,
 }
 
 impl Ask {
-    /// A read.
-    pub(super) fn get(path: impl Into<String>, answer_max: Duration) -> Self {
+    /// Creates a GET request.
+    pub(super) fn get(path: impl Into<String>, response_timeout: Duration) -> Self {
         let (body, accept) = (Bytes::new(), "application/json");
-        Self { method: Method::GET, path: path.into(), body, file: None, accept, answer_max }
+        Self { method: Method::GET, path: path.into(), body, file: None, accept, answer_max: response_timeout }
     }
 
-    /// A removal.
-    pub(super) fn delete(path: impl Into<String>, answer_max: Duration) -> Self {
-        Self { method: Method::DELETE, ..Self::get(path, answer_max) }
+    /// Creates a DELETE request.
+    pub(super) fn delete(path: impl Into<String>, response_timeout: Duration) -> Self {
+        Self { method: Method::DELETE, ..Self::get(path, response_timeout) }
     }
 
-    /// A write.
-    pub(super) fn post<T: Serialize>(path: impl Into<String>, body: &T, answer_max: Duration) -> Self {
-        // The API's types have text keys only, so JSON can write them; an empty body would be
-        // answered with a problem that says so.
+    /// Creates a POST request with a JSON body.
+    pub(super) fn post<T: Serialize>(path: impl Into<String>, body: &T, response_timeout: Duration) -> Self {
+        // All maps in the API types have string keys, so serialization cannot fail. If it did, the server
+        // would reject the empty body with an error that says so.
         let body = serde_json::to_vec(body).unwrap_or_default().into();
-        Self { method: Method::POST, body, ..Self::get(path, answer_max) }
+        Self { method: Method::POST, body, ..Self::get(path, response_timeout) }
     }
 
-    /// A write of a file as it is.
-    pub(super) fn send(path: impl Into<String>, file: PathBuf, answer_max: Duration) -> Self {
-        Self { method: Method::POST, file: Some(file), ..Self::get(path, answer_max) }
+    /// Creates a POST request whose body is the content of a file.
+    pub(super) fn send(path: impl Into<String>, file: PathBuf, response_timeout: Duration) -> Self {
+        Self { method: Method::POST, file: Some(file), ..Self::get(path, response_timeout) }
     }
 
-    /// A write that its path says all about.
-    pub(super) fn act(path: impl Into<String>, answer_max: Duration) -> Self {
-        Self { method: Method::POST, ..Self::get(path, answer_max) }
+    /// Creates a POST request without a body.
+    pub(super) fn act(path: impl Into<String>, response_timeout: Duration) -> Self {
+        Self { method: Method::POST, ..Self::get(path, response_timeout) }
     }
 
-    /// A read of a stream of server-sent events.
-    pub(super) fn stream(path: impl Into<String>, answer_max: Duration) -> Self {
-        Self { accept: "text/event-stream", ..Self::get(path, answer_max) }
+    /// Creates a GET request for a stream of server-sent events.
+    pub(super) fn stream(path: impl Into<String>, response_timeout: Duration) -> Self {
+        Self { accept: "text/event-stream", ..Self::get(path, response_timeout) }
     }
 }
 
 impl Client {
-    /// Asks, and reads the whole answer.
-    pub(super) async fn ask<T: DeserializeOwned>(&self, ask: Ask) -> Result<T, ClientError> {
-        let (place, status, body) = self.try_places(&ask, Self::whole).await?;
+    /// Sends a request and decodes the complete response.
+    pub(super) async fn ask<T: DeserializeOwned>(&self, request: Ask) -> Result<T, ClientError> {
+        let (place, status, body) = self.try_places(&request, Self::whole).await?;
         understand(&place, status, &body)
     }
 
-    /// Asks, and hands back the answer while its body still arrives.
-    pub(super) async fn open(&self, ask: Ask) -> Result<(String, Line, Response<Incoming>), ClientError> {
-        let (place, line, response) = self.try_places(&ask, Self::head).await?;
+    /// Sends a request and returns the response as soon as its headers have arrived.
+    pub(super) async fn open(&self, request: Ask) -> Result<(String, Line, Response<Incoming>), ClientError> {
+        let (place, connection, response) = self.try_places(&request, Self::head).await?;
         if response.status().is_success() {
-            return Ok((place, line, response));
+            return Ok((place, connection, response));
         }
         let status = response.status();
-        let body = match timeout(ask.answer_max, read(&place, response)).await {
+        let body = match timeout(request.answer_max, read(&place, response)).await {
             Ok(body) => body?,
-            Err(_) => return Err(silent(&place, ask.answer_max)),
+            Err(_) => return Err(silent(&place, request.answer_max)),
         };
         Err(understand::<Problem>(&place, status, &body).map_or_else(|error| error, ClientError::from))
     }
 
-    /// Tries one place after the other, as the module header of `client` says.
+    /// Tries each target in turn. Only a GET is repeated after it was sent; see the `client` module.
     async fn try_places<T>(
         &self,
-        ask: &Ask,
+        request: &Ask,
         exchange: impl AsyncFn(&Self, &Place<'_>, Line, &Ask) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         let mut tried = Vec::new();
         for place in self.way.places() {
-            let line = match place.connect().await {
-                Ok(line) => line,
+            let connection = match place.connect().await {
+                Ok(connection) => connection,
                 Err(attempt) => {
                     tried.push(attempt);
                     continue;
                 }
             };
-            let answer = match timeout(ask.answer_max, exchange(self, &place, line, ask)).await {
-                Ok(answer) => answer,
-                Err(_) => Err(silent(&place.to_string(), ask.answer_max)),
+            let result = match timeout(request.answer_max, exchange(self, &place, connection, request)).await {
+                Ok(result) => result,
+                Err(_) => Err(silent(&place.to_string(), request.answer_max)),
             };
-            match answer {
-                Err(ClientError::Unanswered(attempt)) if ask.method == Method::GET => tried.push(attempt),
-                answered => return answered,
+            match result {
+                Err(ClientError::Unanswered(attempt)) if request.method == Method::GET => tried.push(attempt),
+                outcome => return outcome,
             }
         }
         Err(ClientError::Unreachable { tried })
@@ -117,10 +117,10 @@ impl Client {
     async fn whole(
         &self,
         place: &Place<'_>,
-        line: Line,
-        ask: &Ask,
+        connection: Line,
+        request: &Ask,
     ) -> Result<(String, StatusCode, Bytes), ClientError> {
-        let (place, _line, response) = self.head(place, line, ask).await?;
+        let (place, _line, response) = self.head(place, connection, request).await?;
         let status = response.status();
         let body = read(&place, response).await?;
         Ok((place, status, body))
@@ -129,30 +129,30 @@ impl Client {
     async fn head(
         &self,
         place: &Place<'_>,
-        mut line: Line,
-        ask: &Ask,
+        mut connection: Line,
+        api_request: &Ask,
     ) -> Result<(String, Line, Response<Incoming>), ClientError> {
         let place = place.to_string();
-        let request = self.request(ask).map_err(|error| ClientError::Foreign {
+        let request = self.request(api_request).map_err(|error| ClientError::Foreign {
             place: place.clone(),
-            why: format!("the request cannot be written: {error}"),
+            why: format!("could not build the request: {error}"),
         })?;
-        match line.sender.send_request(request).await {
-            Ok(response) => Ok((place, line, response)),
+        match connection.sender.send_request(request).await {
+            Ok(response) => Ok((place, connection, response)),
             Err(error) => Err(broken(&place, &error)),
         }
     }
 
-    fn request(&self, ask: &Ask) -> Result<Request<Outgoing>, hyper::http::Error> {
-        let condition = self.if_revision.filter(|_| !ask.method.is_safe());
+    fn request(&self, api_request: &Ask) -> Result<Request<Outgoing>, hyper::http::Error> {
+        let condition = self.if_revision.filter(|_| !api_request.method.is_safe());
         let query = condition.map(|revision| format!("?if_revision={revision}")).unwrap_or_default();
         let mut request = Request::builder()
-            .method(ask.method.clone())
-            .uri(format!("{}{query}", ask.path))
+            .method(api_request.method.clone())
+            .uri(format!("{}{query}", api_request.path))
             .header(HOST, SERVER_NAME)
             .header(USER_AGENT, concat!("steadfast/", env!("CARGO_PKG_VERSION")))
-            .header(ACCEPT, ask.accept);
-        if !ask.body.is_empty() {
+            .header(ACCEPT, api_request.accept);
+        if !api_request.body.is_empty() {
             request = request.header(CONTENT_TYPE, "application/json");
         }
         if let Some(token) = self.way.token() {
@@ -160,9 +160,9 @@ impl Client {
             value.set_sensitive(true);
             request = request.header(AUTHORIZATION, value);
         }
-        request.body(match &ask.file {
+        request.body(match &api_request.file {
             Some(file) => Outgoing::file(file.clone()),
-            None => Outgoing::Whole(Full::new(ask.body.clone())),
+            None => Outgoing::Whole(Full::new(api_request.body.clone())),
         })
     }
 }
@@ -172,17 +172,17 @@ async fn read(place: &str, response: Response<Incoming>) -> Result<Bytes, Client
         Ok(body) => Ok(body.to_bytes()),
         Err(error) if error.is::<LengthLimitError>() => Err(ClientError::Foreign {
             place: place.to_owned(),
-            why: format!("its answer is longer than {} MiB", BODY_BYTES_MAX >> 20),
+            why: format!("the response is larger than {} MiB", BODY_BYTES_MAX >> 20),
         }),
         Err(error) => Err(unanswered(place, Cause::Broken(error.to_string()))),
     }
 }
 
-/// What an answer means: what was asked for, a problem, or nothing that this version understands.
+/// Decodes a response as `T` or, for an error status, as a [`Problem`].
 fn understand<T: DeserializeOwned>(place: &str, status: StatusCode, body: &[u8]) -> Result<T, ClientError> {
     let foreign = |error: serde_json::Error| ClientError::Foreign {
         place: place.to_owned(),
-        why: format!("HTTP status {status}, and a body that this version cannot read: {error}"),
+        why: format!("this version cannot parse the response body (HTTP status {status}): {error}"),
     };
     if status.is_success() {
         return serde_json::from_slice(body).map_err(foreign);
@@ -190,26 +190,27 @@ fn understand<T: DeserializeOwned>(place: &str, status: StatusCode, body: &[u8])
     Err(serde_json::from_slice::<Problem>(body).map_err(foreign)?.into())
 }
 
-fn silent(place: &str, answer_max: Duration) -> ClientError {
-    unanswered(place, Cause::AnswerTimedOut(answer_max))
+fn silent(place: &str, response_timeout: Duration) -> ClientError {
+    unanswered(place, Cause::AnswerTimedOut(response_timeout))
 }
 
 fn unanswered(place: &str, cause: Cause) -> ClientError {
     ClientError::Unanswered(Attempt { place: place.to_owned(), cause })
 }
 
-/// Why a request that was sent has no answer. In TLS 1.3 a client learns only now that its
-/// certificate was refused; the server has read nothing of the request then.
+/// Classifies the failure of a request that was sent. In TLS 1.3 the client learns only at this point that its
+/// certificate was rejected; in that case the server has not read the request.
 fn broken(place: &str, error: &hyper::Error) -> ClientError {
     if error.is_parse() {
         return ClientError::Foreign {
             place: place.to_owned(),
-            why: "it does not speak HTTP/1.1".to_owned(),
+            why: "the server does not use HTTP/1.1".to_owned(),
         };
     }
     if let Some(rustls::Error::AlertReceived(alert)) = tls_error(error) {
         let message = format!(
-            "{place} refuses the client certificate ({alert:?}): it was revoked, has expired, or is of another cluster"
+            "{place} rejected the client certificate ({alert:?}): the certificate was revoked, has expired, \
+             or belongs to another cluster"
         );
         let next = "steadfast credential list, on a node";
         return Problem::new(ProblemKind::Unauthenticated, message).next(next).into();

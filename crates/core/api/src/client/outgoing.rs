@@ -1,4 +1,4 @@
-//! The body of a request: bytes, or a file that is sent as it is read.
+//! Request bodies: a byte buffer, or a file that is streamed as it is read.
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -10,35 +10,35 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-/// Read at once; some of them wait for the network.
+/// The size of each read from the file. A few chunks are buffered while the network catches up.
 const PIECE: usize = 256 << 10;
 
-/// A body.
+/// A request body.
 pub(super) enum Outgoing {
     Whole(Full<Bytes>),
     Piped(Receiver<io::Result<Bytes>>),
 }
 
 impl Outgoing {
-    /// A file, of any size.
+    /// Creates a body that streams a file of any size.
     pub(super) fn file(path: PathBuf) -> Self {
-        let (pieces, piped) = channel(4);
+        let (chunks, piped) = channel(4);
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = read(&path, &pieces) {
-                // Whoever reads has gone, or hears of it.
-                let _ = pieces.blocking_send(Err(error));
+            if let Err(error) = read(&path, &chunks) {
+                // Sending fails only if the receiver was dropped, in which case no one needs the error.
+                let _ = chunks.blocking_send(Err(error));
             }
         });
         Self::Piped(piped)
     }
 }
 
-fn read(path: &PathBuf, pieces: &Sender<io::Result<Bytes>>) -> io::Result<()> {
+fn read(path: &PathBuf, chunks: &Sender<io::Result<Bytes>>) -> io::Result<()> {
     let mut file = File::open(path)?;
     loop {
-        let mut piece = Vec::with_capacity(PIECE);
-        let length = (&mut file).take(PIECE as u64).read_to_end(&mut piece)?;
-        if length == 0 || pieces.blocking_send(Ok(piece.into())).is_err() {
+        let mut chunk = Vec::with_capacity(PIECE);
+        let length = (&mut file).take(PIECE as u64).read_to_end(&mut chunk)?;
+        if length == 0 || chunks.blocking_send(Ok(chunk.into())).is_err() {
             return Ok(());
         }
     }
@@ -54,7 +54,7 @@ impl Body for Outgoing {
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
         match self.get_mut() {
             Self::Whole(bytes) => Pin::new(bytes).poll_frame(context).map_err(|never| match never {}),
-            Self::Piped(pieces) => pieces.poll_recv(context).map(|piece| piece.map(|it| it.map(Frame::data))),
+            Self::Piped(chunks) => chunks.poll_recv(context).map(|chunk| chunk.map(|bytes| bytes.map(Frame::data))),
         }
     }
 

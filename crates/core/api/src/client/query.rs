@@ -1,13 +1,13 @@
-//! A query as the query part of a path.
+//! Encodes a struct as a URL query string.
 
 use serde::Serialize;
 use std::fmt::Write as _;
 
-/// `path` with the query behind it: the fields that are there, in the order of their names.
+/// Appends the non-null fields of `query` to `path` as a query string, sorted by name.
 pub fn with_query(path: &str, query: &impl Serialize) -> String {
     let mut out = path.to_owned();
-    let mut joint = '?';
-    // Queries are flat records of texts and numbers; anything else would add nothing.
+    let mut separator = '?';
+    // Queries are flat structs of strings, numbers and booleans. Other values are ignored.
     let Ok(serde_json::Value::Object(fields)) = serde_json::to_value(query) else { return out };
     for (name, value) in fields {
         let value = match value {
@@ -16,11 +16,11 @@ pub fn with_query(path: &str, query: &impl Serialize) -> String {
             serde_json::Value::Bool(flag) => flag.to_string(),
             _ => continue,
         };
-        out.push(joint);
+        out.push(separator);
         out.push_str(&name);
         out.push('=');
         escape(&mut out, &value);
-        joint = '&';
+        separator = '&';
     }
     out
 }

@@ -1,27 +1,27 @@
-//! Server-sent events, as far as they are used here: bytes in, whole messages out.
+//! An incremental parser for the subset of server-sent events that the API uses.
 //!
-//! The format is the living standard's (html.spec.whatwg.org, section 9.2.6): lines that end in
-//! LF, CR LF or CR; `field: value`; an empty line ends a message; a line that begins with a colon
-//! is a comment and keeps the connection alive. `id` and `retry` are not used.
+//! The format is defined in the HTML Living Standard (html.spec.whatwg.org, section 9.2.6). Lines end in
+//! LF, CR LF or CR and have the form `field: value`. An empty line ends a message. A line that begins with
+//! a colon is a comment and serves as a keepalive. `id` and `retry` are ignored.
 
-/// The longest message, all its lines together. An event holds at most 64 items of 500
-/// characters in a field; a megabyte is far more than an honest one.
+/// The maximum total size of a message. An event field holds at most 64 items of 500 characters, so
+/// 1 MiB is far more than a valid event needs.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// One message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Message {
-    /// Its type; empty where it has none.
+    /// The event type; empty if the message has none.
     pub(super) event: String,
-    /// Its lines of data.
+    /// The data lines, joined by newlines.
     pub(super) data: Vec<u8>,
 }
 
-/// A message or a line is longer than the bound.
+/// A message or line exceeds the size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TooLong;
 
-/// What has arrived of the next message.
+/// Parser state: the partial message, and the complete messages that have not been taken yet.
 #[derive(Debug, Default)]
 pub(super) struct Parser {
     line: Vec<u8>,
@@ -32,7 +32,7 @@ pub(super) struct Parser {
 }
 
 impl Parser {
-    /// Takes bytes as they arrive.
+    /// Feeds received bytes to the parser.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), TooLong> {
         for &byte in bytes {
             let second_of_pair = self.after_cr && byte == b'\n';
@@ -49,7 +49,7 @@ impl Parser {
         Ok(())
     }
 
-    /// The next whole message.
+    /// Takes the next complete message.
     pub(super) fn pop(&mut self) -> Option<Message> {
         self.done.pop_front()
     }

@@ -1,4 +1,4 @@
-//! Events as they happen.
+//! The live event stream.
 
 use super::connect::Line;
 use super::error::{Attempt, Cause, ClientError};
@@ -10,11 +10,11 @@ use model::stored::EventRecord;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a stream may be silent, comments included. A daemon sends one at least every 15 s
-/// (the usual interval of server-sent events), so this is three of them lost.
+/// The longest time without any data, including comments. The daemon sends a comment at least every 15 s
+/// (the usual interval for server-sent events), so this equals three missed keepalives.
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 
-/// A connection on which events arrive. It does not reconnect: who reads it knows what was seen.
+/// A connection that delivers events. It does not reconnect, because only the caller knows where to resume.
 pub struct EventStream {
     place: String,
     _line: Line,
@@ -23,19 +23,19 @@ pub struct EventStream {
 }
 
 impl EventStream {
-    pub(super) fn new((place, line, response): (String, Line, Response<Incoming>)) -> Self {
-        Self { place, _line: line, body: response.into_body(), parser: Parser::default() }
+    pub(super) fn new((place, connection, response): (String, Line, Response<Incoming>)) -> Self {
+        Self { place, _line: connection, body: response.into_body(), parser: Parser::default() }
     }
 
-    /// The next event; nothing when the node has ended the stream in order, as it does when it stops.
+    /// Returns the next event, or `None` if the node closed the stream cleanly, as it does on shutdown.
     ///
     /// # Errors
-    /// [`ClientError::Unreachable`]: the connection broke, or was silent for too long.
-    /// [`ClientError::Foreign`]: what arrives is not an event.
+    /// [`ClientError::Unreachable`] if the connection was lost or was idle for too long.
+    /// [`ClientError::InvalidResponse`] if a message is not a valid event.
     pub async fn next(&mut self) -> Result<Option<EventRecord>, ClientError> {
         loop {
             while let Some(message) = self.parser.pop() {
-                // Other types of messages may be added later; this version has no use for them.
+                // Skip other message types, which later versions may add.
                 if matches!(message.event.as_str(), "" | "message" | "event") {
                     return self.read(&message.data).map(Some);
                 }
@@ -49,14 +49,14 @@ impl EventStream {
             if let Some(bytes) = frame.data_ref() {
                 self.parser
                     .push(bytes)
-                    .map_err(|_| self.foreign("an event of more than 1 MiB".to_owned()))?;
+                    .map_err(|_| self.foreign("an event is larger than 1 MiB".to_owned()))?;
             }
         }
     }
 
     fn read(&self, data: &[u8]) -> Result<EventRecord, ClientError> {
         serde_json::from_slice(data)
-            .map_err(|error| self.foreign(format!("an event that this version cannot read: {error}")))
+            .map_err(|error| self.foreign(format!("this version cannot parse an event: {error}")))
     }
 
     fn foreign(&self, why: String) -> ClientError {

@@ -1,4 +1,4 @@
-//! From PEM texts to a TLS configuration that trusts one cluster and nobody else.
+//! Builds a TLS configuration from PEM data that trusts only the CA of one cluster.
 
 use model::Secret;
 use rustls::pki_types::pem::{self, PemObject};
@@ -6,47 +6,47 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
 
-/// How a caller proves who it is.
+/// The authentication method of a caller.
 #[derive(Debug, Clone)]
 pub enum Auth {
     /// A bearer token, as `steadfast credential create` prints it.
     Token(Secret),
     /// A client certificate and its key, PEM.
     Certificate {
-        /// The certificate, followed by the certificates between it and the authority, if any.
+        /// The certificate, followed by any intermediate certificates.
         certificate_pem: String,
         /// Its private key.
         key_pem: Secret,
     },
 }
 
-/// What a caller brings cannot be used.
+/// The addresses, CA certificate or credentials given to the client cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidCredential {
-    /// Nowhere to connect to.
-    #[error("no address of a node is given")]
+    /// The list of addresses is empty.
+    #[error("no node address was specified")]
     NoAddress,
-    /// The bearer token cannot be one. Its contents are never part of the message.
-    #[error("the API token is empty or holds characters that no token has")]
+    /// The bearer token is malformed. The message never includes the token.
+    #[error("the API token is empty or contains invalid characters")]
     Token,
-    /// The authority is not a certificate.
-    #[error("the cluster's authority is not a certificate in PEM: {0}")]
+    /// The cluster CA certificate is invalid.
+    #[error("the cluster CA certificate is not a valid PEM certificate: {0}")]
     Authority(String),
-    /// The client certificate is none.
-    #[error("the client certificate is not a certificate in PEM: {0}")]
+    /// The client certificate is invalid.
+    #[error("the client certificate is not a valid PEM certificate: {0}")]
     Certificate(String),
-    /// The key is none. Its contents are never part of the message.
-    #[error("the client key is not a private key in PEM")]
+    /// The client key is invalid. The message never includes the key.
+    #[error("the client key is not a valid PEM private key")]
     Key,
-    /// Certificate and key do not belong together, or are of a kind that is not spoken.
+    /// The certificate and the key do not match, or use an unsupported algorithm.
     #[error("the client certificate and its key cannot be used together: {0}")]
     Mismatch(rustls::Error),
-    /// The TLS library refuses to start.
-    #[error("TLS cannot be set up: {0}")]
+    /// The TLS library could not be initialized.
+    #[error("could not initialize TLS: {0}")]
     Tls(rustls::Error),
 }
 
-/// The configuration: TLS 1.3 alone, one root, HTTP/1.1.
+/// Builds the client configuration: TLS 1.3 only, the cluster CA as the only root, and HTTP/1.1.
 pub(super) fn config(ca_pem: &str, auth: &Auth) -> Result<Arc<ClientConfig>, InvalidCredential> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(ca_pem).map_err(InvalidCredential::Authority)? {
@@ -71,16 +71,16 @@ pub(super) fn config(ca_pem: &str, auth: &Auth) -> Result<Arc<ClientConfig>, Inv
     Ok(Arc::new(config))
 }
 
-/// Whether a text can stand in an `Authorization` header: visible ASCII, no spaces.
+/// Returns whether `text` can be sent in an `Authorization` header: visible ASCII without spaces.
 fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// At least one certificate, or why there is none.
+/// Parses the certificates in `pem`. Fails if there are none.
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, pem::Error> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match found {
-        Ok(found) if found.is_empty() => Err("it holds no `BEGIN CERTIFICATE`".to_owned()),
+        Ok(found) if found.is_empty() => Err("no `BEGIN CERTIFICATE` line was found".to_owned()),
         Ok(found) => Ok(found),
         Err(error) => Err(error.to_string()),
     }

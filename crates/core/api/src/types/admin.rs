@@ -1,31 +1,31 @@
-//! Forming, joining, tokens, credentials, nodes.
+//! Types for creating and joining a cluster, and for tokens, credentials, sessions and nodes.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Form a cluster on this node.
+/// A request to create a cluster on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InitRequest {
-    /// Its name.
+    /// The cluster name.
     pub name: String,
 }
 
-/// A cluster was formed.
+/// The result of creating a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InitAnswer {
-    /// Its name.
+    /// The cluster name.
     pub cluster: String,
-    /// Its first node.
+    /// The name of the first node.
     pub node: String,
-    /// Where a new node finds it.
+    /// The address that new nodes use to join.
     pub address: String,
-    /// A join token, good for one node.
+    /// A join token that is valid for one node.
     pub token: String,
-    /// Until when, RFC 3339.
+    /// The expiry time of the token (RFC 3339).
     pub token_expires: String,
 }
 
-/// Join this node to a cluster.
+/// A request to join this node to a cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinCommand {
     /// A member's address, `IP:PORT`.
@@ -34,86 +34,86 @@ pub struct JoinCommand {
     pub token: String,
 }
 
-/// This node is a full member.
+/// The result of a join: this node is now a full member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinDone {
-    /// The cluster.
+    /// The cluster name.
     pub cluster: String,
-    /// This node.
+    /// The name of this node.
     pub node: String,
-    /// Whether it votes (a cluster has at most seven voters).
+    /// Whether the node is a voter. A cluster has at most seven voters.
     pub voter: bool,
-    /// What should be mended though the join succeeded, such as a network that does not answer.
+    /// Problems that did not prevent the join but should be fixed, such as an unreachable network.
     pub warnings: Vec<String>,
 }
 
-/// Make a join token.
+/// A request to create a join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRequest {
-    /// The only node that may use it; without, its first user binds it.
+    /// The only node that may use the token. By default, the token is bound to the first node that uses it.
     pub node: Option<String>,
-    /// For how long it is good, in seconds: 1 to 604800. Without: an hour.
+    /// The lifetime of the token in seconds, from 1 to 604800. The default is one hour.
     pub ttl_s: Option<u64>,
-    /// It admits a witness, and nothing else.
+    /// Whether the token admits only a witness.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub witness: bool,
 }
 
-/// A link by which a browser signs in to the web console, once.
+/// A single-use sign-in link for the web console.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConsoleLink {
-    /// The same link at each address of the node.
+    /// The link, once for each address of the node.
     pub links: Vec<String>,
-    /// SHA-256 of the certificate that the node shows, hexadecimal.
+    /// The SHA-256 fingerprint of the node's certificate, in hexadecimal.
     pub fingerprint: String,
 }
 
-/// A join token was made. It is shown this once.
+/// A new join token. The token is returned only once.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenMade {
     /// The token.
     pub token: String,
-    /// Until when it is good, RFC 3339.
+    /// The expiry time (RFC 3339).
     pub expires: String,
-    /// Where a new node finds the cluster.
+    /// The address that new nodes use to join.
     pub address: String,
 }
 
 /// A join token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenShown {
-    /// Its public part.
+    /// The public part of the token.
     pub id: String,
-    /// Who may use it.
+    /// The node that may use the token.
     pub node: Option<String>,
     /// `open`, `used` or `expired`.
     pub state: String,
-    /// Who made it.
+    /// The user who created the token.
     pub by: String,
-    /// Until when it is good, RFC 3339.
+    /// The expiry time (RFC 3339).
     pub expires: String,
-    /// Who used it.
+    /// The node that used the token.
     pub used_by: Option<String>,
-    /// Whether it admits a witness, and nothing else.
+    /// Whether the token admits only a witness.
     #[serde(default)]
     pub witness: bool,
 }
 
-/// Make a credential for use from elsewhere than a node's local socket.
+/// A request to create a credential for remote access to the API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CredentialRequest {
-    /// `viewer`, `operator` or `administrator`, which is the default.
+    /// `viewer`, `operator` or `administrator` (the default).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// Its name.
+    /// The credential name.
     pub name: String,
-    /// What kind.
+    /// The credential type.
     pub form: CredentialForm,
-    /// For how long it is good, in seconds; without, until it is revoked.
+    /// The lifetime in seconds. By default, the credential is valid until it is revoked.
     pub ttl_s: Option<u64>,
 }
 
-/// What kind of credential.
+/// The type of a credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum CredentialForm {
@@ -123,103 +123,103 @@ pub enum CredentialForm {
     Certificate,
 }
 
-/// A credential was made. Its secret is shown this once.
+/// A new credential. Its secret is returned only once.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CredentialMade {
-    /// Its name.
+    /// The credential name.
     pub name: String,
-    /// The bearer token, if it is one.
+    /// The bearer token, for a token credential.
     pub token: Option<String>,
-    /// The certificate, PEM, if it is one.
+    /// The client certificate (PEM), for a certificate credential.
     pub certificate: Option<String>,
-    /// The certificate's key, PEM.
+    /// The private key of the client certificate (PEM).
     pub key: Option<String>,
-    /// The cluster's authority, PEM, by which a client knows the cluster.
+    /// The cluster CA certificate (PEM), which the client uses to verify nodes.
     pub ca_certificate: String,
-    /// Until when it is good, RFC 3339.
+    /// The expiry time (RFC 3339).
     pub expires: Option<String>,
 }
 
 /// A credential, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CredentialShown {
-    /// Its name.
+    /// The credential name.
     pub name: String,
-    /// What kind.
+    /// The credential type.
     pub form: CredentialForm,
-    /// What it permits: `administrator`.
+    /// `viewer`, `operator` or `administrator`.
     pub role: String,
-    /// Who made it.
+    /// The user who created the credential.
     pub by: String,
-    /// When, RFC 3339.
+    /// The creation time (RFC 3339).
     pub created: String,
-    /// Until when it is good, RFC 3339.
+    /// The expiry time (RFC 3339).
     pub expires: Option<String>,
 }
 
-/// A change was made.
+/// The result of a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Changed {
-    /// The cluster database's revision now.
+    /// The revision of the cluster database after the change.
     pub revision: u64,
-    /// What was done, in a sentence.
+    /// A human-readable description of the result.
     pub text: String,
 }
 
-/// The answer to an upgrade of the cluster.
+/// The result of a cluster upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Upgraded {
-    /// The cluster database's revision now.
+    /// The revision of the cluster database after the upgrade.
     pub revision: u64,
-    /// The protocol version that was in force before.
+    /// The previous protocol version.
     pub before: u32,
-    /// The one that is in force now; the same, if there was nothing to do.
+    /// The current protocol version. It equals `before` if no upgrade was needed.
     pub version: u32,
-    /// What was done, in a sentence.
+    /// A human-readable description of the result.
     pub text: String,
 }
 
-/// A sign-in of a browser whose session may still be open.
+/// A web console session that may still be active.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionShown {
     /// The credential or local user.
     pub user: String,
-    /// The browser's address; `local` over a forwarded socket.
+    /// The browser's address, or `local` for a forwarded socket.
     pub from: String,
-    /// The node at which it signed in.
+    /// The node on which the user signed in.
     pub node: String,
-    /// RFC 3339.
+    /// The sign-in time (RFC 3339).
     pub began: String,
 }
 
-/// The program that a node runs.
+/// The state of the daemon binary on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeProgram {
     /// The node.
     pub node: String,
-    /// Whether another program was installed since its daemon started.
+    /// Whether a different binary was installed after the daemon started.
     pub replaced: bool,
-    /// Whether it has a quorum, is not stopping, and the cluster knows this life of its daemon.
+    /// Whether the node has quorum, is not shutting down, and the cluster knows its daemon's current incarnation.
     pub ready: bool,
-    /// The revision of its database.
+    /// The revision of the node's copy of the cluster database.
     pub revision: u64,
 }
 
-/// Restart a daemon with the installed program.
+/// A request to restart a daemon from the installed binary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestartRequest {
-    /// Also if groups are down meanwhile, because no other node can take them.
+    /// Restart even if this interrupts groups that no other node can take over.
     #[serde(default)]
     pub interrupt: bool,
 }
 
-/// An attribute in the cluster database, which rules and agents see.
+/// An attribute in the cluster database, visible to rules and agents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Attribute {
-    /// Its name.
+    /// The attribute name.
     pub name: String,
-    /// Its value; null removes it.
+    /// The value; null removes the attribute.
     pub value: Option<String>,
-    /// Its node; null: the whole cluster.
+    /// The node that the attribute belongs to; null for a cluster-wide attribute.
     pub node: Option<String>,
 }

@@ -1,87 +1,87 @@
-//! The declarative file: apply and export.
+//! Types for applying and exporting the cluster configuration.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// Make the cluster what this file says.
+/// A request to apply a cluster configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApplyRequest {
-    /// The file's contents.
+    /// The content of the configuration file.
     pub text: String,
-    /// Say what would change, and change nothing.
+    /// Report the changes without applying them.
     #[serde(default)]
     pub dry_run: bool,
-    /// Only if nobody has asked for a change since this revision. What nodes write of themselves (a
-    /// daemon that started, say) raises the revision too, and refuses nothing.
+    /// Apply only if no other change was requested after this revision. Writes that nodes make on their own
+    /// (for example, when a daemon starts) also increase the revision, but do not cause a conflict.
     #[serde(default)]
     pub if_revision: Option<u64>,
 }
 
-/// What changed, or would.
+/// The changes that were applied, or would be applied in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApplyAnswer {
-    /// The revision now.
+    /// The current revision of the cluster database.
     pub revision: u64,
-    /// Whether anything changed, or would.
+    /// Whether anything changed or would change.
     pub changed: bool,
-    /// The differences, a line each, for people.
+    /// The human-readable diff, as a list of lines.
     pub diff: Vec<String>,
-    /// The resources that are stopped or restarted for it if they run, a line each. Moves are not among them.
+    /// The resources that the change stops or restarts if they are running, one per line. Moves are not included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub interrupts: Vec<String>,
-    /// How long another node waits for each group whose node is lost.
+    /// The takeover delay of each group after its owner is lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<ExpectedTakeover>,
     /// The forecast for each group once it runs with this configuration.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub protection: BTreeMap<String, super::Protection>,
-    /// What is doubtful but allowed.
+    /// Warnings about the configuration.
     pub warnings: Vec<Diagnostic>,
 }
 
-/// How long another node waits once the owner of a group is lost.
+/// The time that another node waits before it takes over a group whose owner is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExpectedTakeover {
     /// The group.
     pub group: String,
-    /// The longest wait, in milliseconds; null if it waits for a fence, or stays down.
+    /// The maximum delay in milliseconds; null if the group waits for fencing or stays down.
     pub after_ms: Option<u64>,
-    /// The cause of this wait.
+    /// The reason for the delay.
     pub reason: String,
-    /// The command after which another node starts it, if it stays down.
+    /// If the group stays down, the command that allows another node to start it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// The change that shortens it most.
+    /// The change that would shorten the delay most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shorter_with: Option<String>,
-    /// Whether a fence device switches its lost node off, so that nobody has to.
+    /// Whether a fence device powers off the lost node, so that no manual action is needed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fenced: bool,
 }
 
-/// A remark about a place in the file.
+/// An error or warning at a location in the cluster configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Diagnostic {
-    /// Its line, from 1.
+    /// The line number, starting at 1.
     pub line: u32,
-    /// Its column in characters, from 1.
+    /// The column in characters, starting at 1.
     pub column: u32,
-    /// How many characters it is about.
+    /// The length of the affected text in characters.
     pub length: u32,
-    /// What is wrong and what was expected.
+    /// A description of the problem and of the expected input.
     pub message: String,
-    /// The nearest valid word, or what to write instead.
+    /// The closest valid name, or other replacement text.
     pub suggestion: Option<String>,
-    /// The line itself.
+    /// The text of the line.
     pub source_line: String,
 }
 
-/// The declarative file as it was applied, byte for byte.
+/// The cluster configuration exactly as it was applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Export {
-    /// The revision it is of.
+    /// The revision of the cluster database.
     pub revision: u64,
-    /// The file.
+    /// The content of the configuration file.
     pub text: String,
 }

@@ -4,35 +4,35 @@ use super::{BaselineDraft, BaselineInstall, SignedText};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A bundle that was taken in, and what it would change.
+/// An uploaded bundle and the changes that it would make.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BundleOffered {
-    /// Its name.
+    /// The bundle name.
     pub name: String,
-    /// Its version.
+    /// The bundle version.
     pub version: String,
-    /// What it is for.
+    /// The purpose of the bundle.
     pub reason: String,
-    /// How many files it brings of its own.
+    /// The number of files that the bundle contains outside packages.
     pub files: u64,
-    /// Its packages, as `NAME VERSION`, in the order in which they are installed.
+    /// The packages as `NAME VERSION`, in installation order.
     pub packages: Vec<String>,
-    /// Who has signed it, and may.
+    /// The authorized signers who signed the bundle.
     pub signers: Vec<String>,
-    /// Its manifest, and the signatures under it.
+    /// The manifest and its signatures.
     pub signed: SignedText,
-    /// The baseline that comes of it, to be signed.
+    /// The resulting baseline, which has yet to be signed.
     pub draft: BaselineDraft,
 }
 
-/// A bundle that is to be brought out.
+/// A request to roll out a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BundleInstall {
-    /// Its manifest, as it was offered.
+    /// The manifest, as returned by the upload.
     pub bundle: SignedText,
-    /// The baseline that comes of it, signed.
+    /// The resulting baseline, signed.
     pub target: BaselineInstall,
-    /// So many seconds each node is watched before the next one begins.
+    /// The soak time in seconds: how long each node is observed before the next one is updated.
     #[serde(default)]
     pub soak_s: u64,
 }

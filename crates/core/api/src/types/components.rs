@@ -5,105 +5,105 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// How components are asked for.
+/// Query parameters for listing components.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComponentsQuery {
-    /// Everything is read anew before it is told.
+    /// Rescan all files before responding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fresh: Option<bool>,
 }
 
-/// The components of all nodes, and who did not answer.
+/// The components of all nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Components {
-    /// The number of the present baseline; null: nothing was validated yet.
+    /// The generation of the current baseline; null if none has been captured.
     pub baseline: Option<u64>,
-    /// The nodes that answered.
+    /// The nodes that responded.
     pub nodes: Vec<NodeComponents>,
-    /// Members that did not; what they have is not known.
+    /// The nodes that did not respond. Their components are unknown.
     pub silent: Vec<Silent>,
 }
 
 /// The components of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeComponents {
-    /// Which.
+    /// The node name.
     pub node: String,
-    /// Who stands on what.
+    /// The files that each kind of resource depends on.
     pub subjects: Vec<SubjectShown>,
     /// The files.
     pub components: Vec<ComponentShown>,
-    /// What differs from the baseline, the worst first.
+    /// The differences from the baseline, most severe first.
     pub findings: Vec<FindingShown>,
-    /// How many differ in all.
+    /// The total number of differences.
     pub differ: u64,
-    /// It joined with others, and runs nothing until they are the same.
+    /// Whether the node joined with different components. It runs nothing until they match.
     pub maintenance: bool,
-    /// What keeps the node from knowing more.
+    /// Errors that prevent a complete inventory.
     pub troubles: Vec<String>,
-    /// Files that were replaced, and with which processes of a resource go on as they were: by `GROUP/RESOURCE`.
+    /// Replaced files whose old versions are still in use by a resource's processes, keyed by `GROUP/RESOURCE`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stale: BTreeMap<String, Vec<String>>,
 }
 
-/// What resources of one kind stand on.
+/// The files that resources of one kind depend on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubjectShown {
-    /// The resource type, or what of it.
+    /// The resource type, or a variant of it.
     pub name: String,
     /// The resources, as `GROUP/RESOURCE`.
     pub resources: Vec<String>,
     /// The files.
     pub files: Vec<FileShown>,
-    /// What does not fit.
+    /// Inconsistencies among the files.
     pub problems: Vec<String>,
 }
 
-/// A file that something stands on.
+/// A file that a resource depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileShown {
-    /// Where.
+    /// The file path.
     pub path: String,
-    /// Why it belongs to it.
+    /// The reason why the file is a dependency.
     pub why: String,
 }
 
 /// A component.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComponentShown {
-    /// Where.
+    /// The file path.
     pub path: String,
-    /// `validated`, `unvalidated` (no baseline has it), or what kind of difference: `older`, `foreign`, `missing`, …
+    /// `validated`, `unvalidated` (not in a baseline), or the class of difference: `older`, `foreign`, `missing`, …
     pub state: String,
-    /// BLAKE3 of what it holds, in hexadecimal, or `-> ` and where a link leads; empty, if it is not there.
+    /// The BLAKE3 hash of the content in hexadecimal, or `-> TARGET` for a symbolic link; empty if the file is missing.
     pub content: String,
-    /// Permissions, as in chmod(1), in octal digits.
+    /// The permission bits in octal, as in chmod(1).
     pub mode: String,
-    /// Its owner's number.
+    /// The user ID of the file's owner.
     pub uid: u32,
-    /// Its group's number.
+    /// The group ID of the file.
     pub gid: u32,
-    /// The package that it belongs to.
+    /// The package that owns the file.
     pub package: Option<String>,
-    /// That package's version.
+    /// The version of that package.
     pub version: Option<String>,
 }
 
 /// A difference from the baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FindingShown {
-    /// Which file; where files do not fit each other, whose.
+    /// The file path or, if files are inconsistent with each other, the subject that they belong to.
     pub what: String,
-    /// What kind of difference.
+    /// The class of difference.
     pub class: String,
-    /// What is wrong, in a sentence.
+    /// A human-readable description of the difference.
     pub text: String,
 }
 
-/// Which baseline is asked for.
+/// Query parameters for selecting a baseline.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineQuery {
-    /// Its number; without it, the present one.
+    /// The baseline generation. The default is the current baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<u64>,
 }
@@ -111,45 +111,45 @@ pub struct BaselineQuery {
 /// A baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineShown {
-    /// What there is to say of it in a line.
+    /// The summary of the baseline.
     #[serde(flatten)]
     pub summary: BaselineSummary,
-    /// Its files.
+    /// The files in the baseline.
     pub components: Vec<ComponentShown>,
-    /// Who stands on them.
+    /// The files that each kind of resource depends on.
     pub subjects: Vec<SubjectShown>,
-    /// The oldest versions of packages that are fit for use.
+    /// The minimum allowed package versions.
     pub floors: Vec<FloorShown>,
-    /// Which packages have to be installed in which order.
+    /// Constraints on the installation order of packages.
     pub order: Vec<OrderShown>,
-    /// Differences that are put up with for a while.
+    /// Differences that are tolerated temporarily.
     pub waivers: Vec<WaiverShown>,
-    /// The text that was signed, and the signatures: what `steadfast baseline sign` and `raise --file` take.
+    /// The signed text and its signatures: the input of `steadfast baseline sign` and `raise --file`.
     pub signed: SignedText,
 }
 
-/// A baseline in a line.
+/// The summary of a baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineSummary {
-    /// Its number.
+    /// The baseline generation.
     pub generation: u64,
-    /// When it was made.
+    /// The creation time.
     pub made: String,
-    /// By whom.
+    /// The user who created the baseline.
     pub by: String,
-    /// How it came about: `captured from n1, n2`, `back to 3`, `rules`.
+    /// The origin of the baseline: `captured from n1, n2`, `back to 3`, `rules`.
     pub origin: String,
-    /// Why.
+    /// The reason given for the change.
     pub reason: Option<String>,
-    /// Until when what it lowered may stay so.
+    /// The expiry time of any downgrade that this baseline made.
     pub expires: Option<String>,
-    /// Who signed it, of those who may.
+    /// The authorized signers who signed the baseline.
     pub signers: Vec<String>,
-    /// How many files it has.
+    /// The number of files.
     pub files: u64,
-    /// Whether it is the present one.
+    /// Whether this is the current baseline.
     pub present: bool,
-    /// Why it is not to be used; null: it is.
+    /// The reason why the baseline cannot be used; null if it is usable.
     pub problem: Option<String>,
 }
 
@@ -158,141 +158,141 @@ pub struct BaselineSummary {
 pub struct SignedText {
     /// A baseline, as JSON.
     pub text: String,
-    /// Signatures under it.
+    /// The signatures of the text.
     pub signatures: Vec<SignatureShown>,
 }
 
 /// A signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SignatureShown {
-    /// Whose.
+    /// The name of the signer.
     pub signer: String,
     /// Ed25519 (RFC 8032), base64.
     pub signature: String,
 }
 
-/// The oldest version of a package that is fit for use.
+/// A floor: the minimum allowed version of a package.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FloorShown {
     /// The package.
     pub package: String,
-    /// The version.
+    /// The minimum version.
     pub version: String,
 }
 
-/// Which package comes first.
+/// A constraint on the installation order of two packages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OrderShown {
-    /// This one.
+    /// The package to install first.
     pub first: String,
-    /// Then this one.
+    /// The package to install afterwards.
     pub then: String,
 }
 
-/// A difference that is put up with for a while.
+/// A waiver: a difference from the baseline that is tolerated temporarily.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaiverShown {
-    /// Of which file.
+    /// The file path.
     pub path: String,
-    /// On which node; null: on all.
+    /// The node that the waiver applies to; null for all nodes.
     pub node: Option<String>,
-    /// Until when.
+    /// The expiry time.
     pub until: String,
-    /// Why.
+    /// The reason for the waiver.
     pub reason: String,
 }
 
-/// Which baselines are compared.
+/// Query parameters for comparing two baselines.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineDiffQuery {
-    /// The number of the one; without it, the one before the other.
+    /// The generation to compare from. The default is the one before `to`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
-    /// The number of the other; without it, the present one.
+    /// The generation to compare to. The default is the current baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
 }
 
-/// What differs between two baselines.
+/// The differences between two baselines.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineDiff {
-    /// The number of the one; 0: nothing was validated.
+    /// The generation compared from; 0 means no baseline.
     pub from: u64,
-    /// The number of the other.
+    /// The generation compared to.
     pub to: u64,
-    /// File by file.
+    /// The changes, one per file.
     pub changes: Vec<ComponentChange>,
 }
 
-/// What changed of a file.
+/// A change to one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ComponentChange {
-    /// Where.
+    /// The file path.
     pub path: String,
-    /// `older`, `newer`, `replaced` (nobody can say which way), `added`, `removed`, `permissions`.
+    /// `older`, `newer`, `replaced` (direction unknown), `added`, `removed` or `permissions`.
     pub direction: String,
-    /// What it was; empty: nothing.
+    /// The previous state of the file; empty if there was none.
     pub from: String,
-    /// What it is; empty: nothing.
+    /// The new state of the file; empty if there is none.
     pub to: String,
 }
 
-/// What kind of baseline is wanted.
+/// The method by which a new baseline is derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum BaselineKind {
-    /// What nodes have now.
+    /// Use the files that are on the nodes now.
     Capture,
-    /// The same, if nothing of it goes back.
+    /// Like `capture`, but only if nothing is downgraded.
     Raise,
-    /// What an earlier one had.
+    /// Use the files of an earlier baseline.
     Rollback,
-    /// What the present one has, under other rules.
+    /// Keep the files of the current baseline and change only its rules.
     Rules,
 }
 
-/// A baseline that somebody wants.
+/// A request to draft a new baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineWish {
-    /// Which.
+    /// The method by which the baseline is derived.
     pub kind: BaselineKind,
-    /// Out of what these nodes have; empty: all that are there.
+    /// The nodes to capture from; empty for all available nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// Whose files count where they differ.
+    /// The reference node, whose files are used where the nodes differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub right: Option<String>,
-    /// To which one to go back; without it, to the one before.
+    /// The generation to roll back to. The default is the previous baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
-    /// Why.
+    /// The reason for the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// For how long what it lowers, or waives, may stay so, in seconds.
+    /// The lifetime of downgrades and waivers, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_s: Option<u64>,
     /// Floors to add.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floors: Vec<FloorShown>,
-    /// Packages of which the floor goes.
+    /// Packages whose floors are removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drop_floors: Vec<String>,
-    /// Orders to add.
+    /// Order constraints to add.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub order: Vec<OrderShown>,
-    /// Orders that go.
+    /// Order constraints to remove.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drop_order: Vec<OrderShown>,
-    /// Files of which any difference is put up with.
+    /// Files for which any difference is tolerated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waive: Vec<String>,
-    /// On which node alone.
+    /// The only node that the waivers apply to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waive_on: Option<String>,
 }
 
 impl BaselineWish {
-    /// One of this kind, without anything else.
+    /// Creates a request of this kind with no options set.
     #[must_use]
     pub fn new(kind: BaselineKind) -> Self {
         Self {
@@ -312,71 +312,71 @@ impl BaselineWish {
     }
 }
 
-/// A baseline that is not signed yet.
+/// An unsigned baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineDraft {
-    /// The number that it would have.
+    /// The generation that the baseline would have.
     pub generation: u64,
-    /// Whether the present one says all of it already, so that nobody needs it.
+    /// Whether the draft is redundant because it is equivalent to the current baseline.
     #[serde(default)]
     pub needless: bool,
-    /// What is to be signed.
+    /// The text to sign.
     pub text: String,
-    /// What it changes.
+    /// The changes from the current baseline.
     pub changes: Vec<ComponentChange>,
-    /// What of it is a step back, in words.
+    /// Human-readable descriptions of the changes that lower the baseline.
     pub lowered: Vec<String>,
-    /// How many have to sign it.
+    /// The number of signatures required.
     pub signers_needed: u64,
-    /// Who may sign.
+    /// The authorized signers.
     pub signers: Vec<String>,
 }
 
-/// A baseline that is to be installed.
+/// A request to install a baseline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BaselineInstall {
-    /// It, with the signatures of people.
+    /// The baseline, with the signatures of human signers.
     pub signed: SignedText,
-    /// Whether the cluster signs it too.
+    /// Whether the cluster adds its own signature.
     pub cluster_signs: bool,
 }
 
-/// Somebody who may sign.
+/// An authorized signer of baselines.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SignerShown {
-    /// Who.
+    /// The name of the signer.
     pub name: String,
-    /// Ed25519, base64.
+    /// The Ed25519 public key in base64.
     pub public_key: String,
-    /// When it was enrolled.
+    /// The enrolment time.
     pub added: String,
-    /// By whom.
+    /// The user who enrolled the signer.
     pub by: String,
-    /// From when on it may not sign any more.
+    /// The time after which the signer can no longer sign.
     pub expires: Option<String>,
-    /// Whether the cluster itself has the key, so that no person has to.
+    /// Whether the cluster holds the private key, so that no person has to sign.
     pub held_by_cluster: bool,
 }
 
-/// Somebody who is to sign.
+/// A request to enrol a signer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SignerRequest {
-    /// Who.
+    /// The name of the signer.
     pub name: String,
-    /// Ed25519, base64.
+    /// The Ed25519 public key in base64.
     pub public_key: String,
-    /// For how long, in seconds; without it, until it is removed.
+    /// The lifetime in seconds. By default, the signer is valid until it is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_s: Option<u64>,
 }
 
-/// What a resource was seen to use while it ran.
+/// The files that a running resource was observed to use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Used {
-    /// Its type.
+    /// The resource type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its parameters, as in the declaration. What a resource stands on may depend on them.
+    /// The resource's parameters, as in the cluster configuration. They can affect which files it depends on.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub parameters: serde_json::Map<String, serde_json::Value>,

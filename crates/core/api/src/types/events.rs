@@ -1,50 +1,50 @@
-//! Events, from every node.
+//! Types for querying the events of all nodes.
 
 use model::stored::EventRecord;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Which events.
+/// Filters for an event query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventQuery {
-    /// Not before this time: RFC 3339, or a duration before now such as `15m`.
+    /// The earliest time: an RFC 3339 timestamp, or a duration before now such as `15m`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// Only this number.
+    /// Only events with this ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
-    /// Only this node's.
+    /// Only events from this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Only about this group and its resources.
+    /// Only events about this group and its resources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Only of this level or worse: `information`, `warning`, `error`, `critical`.
+    /// The minimum severity: `information`, `warning`, `error` or `critical`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// At most the latest so many; without, 1,000; at most 10,000.
+    /// The maximum number of events; the most recent are returned. The default is 1,000 and the limit is 10,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// Only the answering node's own, with a greater `seq` than this.
+    /// Only events of the responding node whose `seq` is greater than this value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
 }
 
-/// The events, oldest first, and who did not answer.
+/// The matching events, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Events {
     /// The events.
     #[schema(value_type = Vec<Object>)]
     pub events: Vec<EventRecord>,
-    /// Members that did not answer; their own events are missing.
+    /// The nodes that did not respond. Their events are missing.
     pub silent: Vec<Silent>,
 }
 
-/// A member that did not answer.
+/// A node that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Silent {
-    /// Who.
+    /// The node name.
     pub node: String,
-    /// Why.
+    /// The cause of the failure.
     pub reason: String,
 }

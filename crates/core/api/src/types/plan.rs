@@ -6,26 +6,26 @@ use planner::View;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What a plan is made of: the same input gives the same plan, here and anywhere.
+/// The inputs of the planner. The same inputs produce the same plan on any machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlanInputs {
-    /// The plan that was made of it, if one was.
+    /// The plan that was computed from these inputs, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made: Option<PlanMade>,
-    /// The node that knew this.
+    /// The node that recorded the inputs.
     pub node: String,
-    /// Whether it led then: what others plan is not carried out.
+    /// Whether that node was the leader at the time. Only the leader's plans are executed.
     pub leads: bool,
     /// The cluster database's revision.
     pub revision: u64,
-    /// What was asked for.
+    /// The desired state.
     #[schema(value_type = Object)]
     pub spec: ClusterSpec,
-    /// What was known.
+    /// The observed state.
     #[schema(value_type = Object)]
     pub view: View,
-    /// What was to be done then, one line each. Whoever plans anew from the same input, with another
-    /// version, sees here whether it decides otherwise.
+    /// The steps that were planned at the time, one per line. Compare them with a replay of the same inputs to
+    /// see whether another version decides differently.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
     /// Remarks about what the plans cannot show, such as a fence device that fails together with its node.
@@ -33,59 +33,59 @@ pub struct PlanInputs {
     pub remarks: Vec<String>,
 }
 
-/// A plan that was made.
+/// The summary of a past plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlanMade {
-    /// Its number, on the node that made it.
+    /// The sequence number of the plan on the node that computed it.
     pub seq: u64,
-    /// The node that made it.
+    /// The node that computed the plan.
     pub node: String,
-    /// When: RFC 3339.
+    /// The time of planning (RFC 3339).
     pub time: String,
-    /// Why then.
+    /// The trigger for planning.
     pub cause: String,
     /// The cluster database's revision.
     pub revision: u64,
-    /// The version that planned.
+    /// The software version that computed the plan.
     pub version: String,
-    /// How many steps it has.
+    /// The number of steps.
     pub steps: u64,
-    /// The groups that it does something with, as far as they fit.
+    /// The affected groups. The list may be truncated.
     pub groups: Vec<String>,
 }
 
-/// Plans that were made, oldest first, and who did not answer.
+/// Past plans, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlansMade {
     /// The plans.
     pub plans: Vec<PlanMade>,
-    /// Members that did not answer; theirs are missing.
+    /// The nodes that did not respond. Their plans are missing.
     pub silent: Vec<Silent>,
 }
 
-/// Which input.
+/// Query parameters for selecting planner inputs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlanInputsQuery {
-    /// That of the plan of this number; without: what is known now.
+    /// The sequence number of a past plan. By default, the current inputs are returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<u64>,
-    /// The node that made it; without: the answering node, or the only one that has that number.
+    /// The node that computed the plan. The default is the responding node, or the only node that has this number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
 }
 
-/// What to plan.
+/// Query parameters for computing a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlanQuery {
-    /// What to suppose, such as `node:n1=down`; several with commas between them.
+    /// Comma-separated assumptions, such as `node:n1=down`.
     #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
     pub suppose: Option<String>,
 }
 
-/// Which plans.
+/// Query parameters for the plan history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlansQuery {
-    /// At most the latest so many; without, 100; at most 10,000.
+    /// The maximum number of plans; the most recent are returned. The default is 100 and the limit is 10,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }

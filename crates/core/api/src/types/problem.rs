@@ -1,21 +1,21 @@
-//! The answer to a request that was not done.
+//! The error response of the API.
 
 use super::Diagnostic;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
 
-/// Why a request was not done: what failed, on what, why, and what to do next.
+/// An error response: the failure, its cause, and the suggested next command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
-    /// For programs.
+    /// The machine-readable error class.
     pub kind: ProblemKind,
-    /// For people: one or a few sentences.
+    /// The human-readable message.
     pub message: String,
-    /// The command that helps, where one does.
+    /// The suggested next command, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// Places in the file that are wrong.
+    /// Errors in the cluster configuration, with their locations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diagnostics: Vec<Diagnostic>,
     /// The nodes that are missing for a quorum.
@@ -23,44 +23,44 @@ pub struct Problem {
     pub missing: Vec<String>,
 }
 
-/// Kinds of problems.
+/// The class of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProblemKind {
     /// The request is malformed.
     BadRequest,
-    /// Who asks is not known.
+    /// The caller is not authenticated.
     Unauthenticated,
-    /// Who asks may not.
+    /// The caller lacks permission.
     Forbidden,
-    /// Who asks is a node that was evicted.
+    /// The caller is an evicted node.
     Evicted,
-    /// What is named does not exist.
+    /// The named object does not exist.
     NotFound,
-    /// The state it met does not permit it.
+    /// The request conflicts with the current state.
     Conflict,
     /// The file is not valid.
     InvalidFile,
-    /// No majority.
+    /// The cluster has no quorum.
     NoQuorum,
     /// This node belongs to no cluster.
     NoCluster,
-    /// This node cannot do it now.
+    /// This node cannot handle the request at the moment.
     Unavailable,
-    /// It was sent on, and nobody knows whether it was done.
+    /// The request was forwarded, and its outcome is unknown.
     Unknown,
-    /// A defect of Steadfast.
+    /// An internal error (a bug in Steadfast).
     Internal,
 }
 
 impl Problem {
-    /// A problem with no more to say.
+    /// Creates a problem with only a kind and a message.
     #[must_use]
     pub fn new(kind: ProblemKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), next: None, diagnostics: Vec::new(), missing: Vec::new() }
     }
 
-    /// The same, with the command that helps.
+    /// Adds the suggested next command.
     #[must_use]
     pub fn next(mut self, command: impl Into<String>) -> Self {
         self.next = Some(command.into());
@@ -69,7 +69,7 @@ impl Problem {
 }
 
 impl ProblemKind {
-    /// The HTTP status it travels with.
+    /// Returns the HTTP status code for this kind.
     #[must_use]
     pub fn http_status(self) -> u16 {
         match self {

@@ -10,13 +10,13 @@ pub struct Protection {
     pub state: ProtectionState,
     /// The node that takes over if the group's owner or primary is lost.
     pub successor: Option<String>,
-    /// Milliseconds from that loss until the successor may start; null without a successor, or if it waits for a fence.
+    /// Milliseconds from the loss until the successor may start; null without a successor or if fencing is needed.
     pub after_ms: Option<u64>,
-    /// The most important entry of `losses`, in words.
+    /// A description of the most important entry in `losses`.
     pub reason: String,
-    /// The command that brings the group back after a loss that it does not survive.
+    /// The command that restores the group after a loss that it does not survive.
     pub next: Option<String>,
-    /// The change that would make it survive that loss.
+    /// The change that would make the group survive that loss.
     pub remedy: Option<String>,
     /// The nodes whose loss affects the group. The loss of any other node does not interrupt it.
     pub losses: Vec<NodeLoss>,
@@ -26,17 +26,17 @@ pub struct Protection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProtectionState {
-    /// It does, without an administrator.
+    /// The group survives without administrator action.
     Protected,
-    /// It does not, because of a fault or an administrator's action. This raises an alarm.
+    /// The group does not survive, because of a fault or an administrator's action. This raises an alarm.
     Unprotected,
-    /// It does not, and cannot with this configuration and equipment. This raises no alarm.
+    /// The group cannot survive with this configuration and equipment. This raises no alarm.
     ByDesign,
-    /// It does not run.
+    /// The group is not running.
     Inactive,
 }
 
-/// What the loss of one node does to a group.
+/// The effect of the loss of one node on a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeLoss {
     /// The node that is lost.
@@ -45,9 +45,9 @@ pub struct NodeLoss {
     pub outcome: LossOutcome,
     /// The node that takes over.
     pub successor: Option<String>,
-    /// Milliseconds until the start may begin; null if there is no start, or if it waits for a fence.
+    /// Milliseconds until the group may start; null if it is not started or waits for fencing.
     pub after_ms: Option<u64>,
-    /// The same in words.
+    /// A human-readable description of the outcome.
     pub reason: String,
 }
 
@@ -55,12 +55,12 @@ pub struct NodeLoss {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LossOutcome {
-    /// Another node starts it, or becomes its primary.
+    /// Another node starts the group or becomes its primary.
     Takeover,
     /// A clone loses an instance, and its service continues.
     Continues,
-    /// It is stopped, and started again on the same node.
+    /// The group is stopped and started again on the same node.
     Interrupted,
-    /// It stays down, or without a primary, until an administrator acts or the node returns.
+    /// The group stays down, or without a primary, until an administrator acts or the node returns.
     Down,
 }

@@ -5,69 +5,69 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// What of the types is asked for.
+/// Query parameters for listing resource types.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TypeQuery {
-    /// With their parameters and what else they say of themselves. Each agent is run for it, which takes
-    /// seconds where there are many.
+    /// Include the parameters and other metadata. This runs every agent, which takes several seconds if there
+    /// are many.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub described: Option<bool>,
 }
 
-/// The types of all nodes, and who did not answer.
+/// The resource types of all nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Types {
-    /// The types, by name.
+    /// The types, sorted by name.
     pub types: Vec<TypeShown>,
-    /// Members that did not answer; what they can run is not known.
+    /// The nodes that did not respond. The types that they can run are unknown.
     pub silent: Vec<Silent>,
 }
 
 /// A resource type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TypeShown {
-    /// Its name.
+    /// The type name.
     pub name: String,
-    /// Whether it can be used, node by node.
+    /// The availability of the type, keyed by node.
     pub nodes: BTreeMap<String, TypeOnNode>,
-    /// What it takes; null where it was not asked for, or nobody says.
+    /// The parameters; null if metadata was not requested or is unavailable.
     pub parameters: Option<Vec<ParameterShown>>,
-    /// What it is, in a line; null as above.
+    /// A one-line description; null if metadata was not requested or is unavailable.
     pub summary: Option<String>,
-    /// What it is, at length; null as above.
+    /// The full description; null if metadata was not requested or is unavailable.
     pub description: Option<String>,
-    /// Its own version; null as above.
+    /// The version of the type; null if metadata was not requested or is unavailable.
     pub version: Option<String>,
-    /// What it can, each with the deadline that it asks for in milliseconds, where it does.
+    /// The supported operations, each with its suggested timeout in milliseconds, if it has one.
     pub verbs: BTreeMap<String, Option<u64>>,
-    /// Whether its instances have roles.
+    /// Whether instances have primary and replica roles.
     pub promotable: bool,
 }
 
-/// A type on a node.
+/// The availability of a resource type on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TypeOnNode {
-    /// Whether it can be used there; of a node that did not answer, as it last said; null where nobody
-    /// knows.
+    /// Whether the node can use the type. For a node that did not respond, this is the last reported value.
+    /// Null if unknown.
     pub loadable: Option<bool>,
-    /// Why not, why it is not known, or why it is not sure.
+    /// The reason why the type is unavailable, or why its availability is unknown or uncertain.
     pub reason: Option<String>,
 }
 
 /// A parameter of a type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ParameterShown {
-    /// Its name.
+    /// The parameter name.
     pub name: String,
-    /// What its value is: `text`, `number`, `flag`, `duration`, or `one of` and the words.
+    /// The value type: `text`, `number`, `flag`, `duration`, or `one of` followed by the allowed values.
     pub kind: String,
-    /// Whether it must be given.
+    /// Whether the parameter is required.
     pub required: bool,
-    /// What it is where it is not given.
+    /// The default value.
     pub default: Option<String>,
-    /// Whether two resources with the same value would be in each other's way.
+    /// Whether two resources with the same value would conflict.
     pub unique: bool,
-    /// What it means, in a line.
+    /// A one-line description.
     pub summary: String,
     /// A newer parameter to use instead of it.
     pub replaced_by: Option<String>,

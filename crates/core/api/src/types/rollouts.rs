@@ -1,60 +1,60 @@
-//! Rollouts: nodes brought to a validated set of components, one after the other.
+//! Rollouts, which bring nodes to a baseline one at a time.
 
 use super::BaselineInstall;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A rollout that is wanted.
+/// A request to start a rollout.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RolloutRequest {
-    /// What nodes are brought to; absent: the present baseline, which is a repair.
+    /// The target baseline. By default, the rollout is a repair that restores the current baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<BaselineInstall>,
-    /// Which nodes; none: all that need it.
+    /// The nodes to update; empty for all nodes that need it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// So many seconds each is watched before the next one begins.
+    /// The soak time in seconds: how long each node is observed before the next one is updated.
     #[serde(default)]
     pub soak_s: u64,
-    /// Only say what would be done.
+    /// Report the rollout without starting it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
 }
 
-/// A rollout that was begun, or would be.
+/// A rollout that was started, or would be started in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RolloutStarted {
-    /// Its number; absent: there is nothing to be done.
+    /// The rollout ID; absent if there is nothing to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
-    /// The nodes, in their order.
+    /// The nodes, in rollout order.
     pub nodes: Vec<RolloutNode>,
-    /// In a sentence.
+    /// A human-readable summary.
     pub text: String,
 }
 
-/// A rollout, as far as it has come.
+/// The progress of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RolloutShown {
-    /// Its number.
+    /// The rollout ID.
     pub id: u64,
-    /// What for: `repair`, `rollback`, `bundle NAME VERSION`.
+    /// The purpose: `repair`, `rollback` or `bundle NAME VERSION`.
     pub purpose: String,
-    /// Who began it.
+    /// The user who started the rollout.
     pub by: String,
-    /// When, as RFC 3339.
+    /// The start time (RFC 3339).
     pub started: String,
     /// `running`, `paused`, `aborting`, `failed`, `aborted` or `finished`.
     pub state: String,
-    /// Why it does not go on, or who wanted that.
+    /// The reason why the rollout is not progressing, or the user who stopped it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// What is being done or waited for now.
+    /// The current activity, or the condition that the rollout is waiting for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
-    /// The nodes, in their order.
+    /// The nodes, in rollout order.
     pub nodes: Vec<RolloutNode>,
-    /// What is left to be done by somebody.
+    /// Remaining manual tasks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
 }
@@ -62,12 +62,12 @@ pub struct RolloutShown {
 /// A node in a rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RolloutNode {
-    /// Its name.
+    /// The node name.
     pub name: String,
-    /// `waiting`, `done`, `failed`, or the stage it is at: `preparing`, `draining`, `applying`, `restarting`, `probing`,
+    /// `waiting`, `done`, `failed`, or the current stage: `preparing`, `draining`, `applying`, `restarting`, `probing`,
     /// `soaking`, `rolling back`.
     pub state: String,
-    /// What is to be put right there, as far as it is known: how many files.
+    /// The number of files that differ on the node, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub differ: Option<u64>,
 }

@@ -1,31 +1,31 @@
-//! `GET /v1/status`: the cluster as this node knows it, also without quorum.
+//! `GET /v1/status`: the cluster status as seen by one node. It is available without quorum.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-/// The cluster as one node knows it.
+/// The cluster status as seen by one node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
-    /// The cluster's name; null on a node that belongs to none.
+    /// The cluster name; null if the node is not a member of a cluster.
     pub cluster: Option<String>,
-    /// Accepted changes of the cluster database, as far as this node has them.
+    /// The revision of this node's copy of the cluster database: the number of accepted changes.
     pub revision: u64,
-    /// The answering node.
+    /// The responding node.
     pub node: String,
-    /// The leader, where one is known.
+    /// The leader, if one is known.
     pub leader: Option<String>,
-    /// When this was true, by the answering node's clock, RFC 3339.
+    /// The time of this status according to the responding node's clock (RFC 3339).
     pub as_of: String,
-    /// The profile of timers: `default`, `fast` or `patient`.
+    /// The timer profile: `default`, `fast` or `patient`.
     pub profile: String,
-    /// The software's version on the answering node.
+    /// The software version of the responding node.
     pub version: String,
-    /// What the answering node is doing.
+    /// The membership status of the responding node.
     pub standing: Standing,
-    /// Who has a majority.
+    /// The quorum status.
     pub quorum: Quorum,
-    /// The answering node's copy of the cluster database.
+    /// The state of the responding node's copy of the cluster database.
     pub database: Database,
     /// The validated set of components.
     pub baseline: Baseline,
@@ -33,132 +33,132 @@ pub struct Status {
     pub nodes: Vec<NodeShown>,
     /// The groups.
     pub groups: Vec<GroupShown>,
-    /// What needs a person.
+    /// Conditions that need an administrator's attention.
     pub alarms: Vec<Alarm>,
 }
 
-/// What the answering node is doing, in a word and in a sentence.
+/// The membership status of the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Standing {
-    /// The word.
+    /// The machine-readable phase.
     pub phase: Phase,
-    /// The sentence, such as `no quorum: 1 of 3, needs 2; last seen n2 12 s ago`.
+    /// A human-readable description of the phase, such as the votes that are missing for quorum.
     pub text: String,
-    /// The command that helps, where one does.
+    /// The suggested next command, if there is one.
     pub next: Option<String>,
 }
 
-/// What a node is doing.
+/// The membership phase of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// It belongs to no cluster yet.
+    /// The node is not a member of a cluster yet.
     NoCluster,
-    /// It is on its way in, or on its way back in.
+    /// The node is joining or rejoining the cluster.
     Joining,
-    /// It is a member, and the cluster has quorum.
+    /// The node is a member, and the cluster has quorum.
     Member,
-    /// It is a member, and the cluster has no quorum as seen from here.
+    /// The node is a member but sees no quorum.
     NoQuorum,
-    /// It is a witness: it votes, and runs nothing.
+    /// The node is a witness: it votes but runs no resources.
     Witness,
-    /// The cluster has evicted it.
+    /// The node was evicted from the cluster.
     Evicted,
-    /// Another process is alive with its identity, and was first.
+    /// Another process with the same node identity was started earlier and is still running.
     Duplicate,
-    /// Its copy of the cluster database cannot be used.
+    /// The node's copy of the cluster database is unusable.
     DatabaseUnusable,
-    /// Its software and the cluster's do not speak a common protocol.
+    /// The node and the cluster have no protocol version in common.
     Incompatible,
 }
 
-/// Who has a majority.
+/// The quorum status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Quorum {
-    /// Whether a majority stands behind this node's view, now.
+    /// Whether this node currently sees a majority.
     pub has: bool,
-    /// How many votes there are.
+    /// The total number of votes.
     pub votes: u32,
-    /// How many are needed.
+    /// The number of votes needed for quorum.
     pub needed: u32,
-    /// How many this node can count on now, itself included.
+    /// The number of votes that this node currently sees, including its own.
     pub present: u32,
     /// The voters that are not present.
     pub missing: Vec<String>,
-    /// The witness, where one is set.
+    /// The tiebreaker, if one is configured.
     pub witness: Option<String>,
 }
 
-/// The answering node's copy of the cluster database.
+/// The state of the responding node's copy of the cluster database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Database {
     /// `ok`, `none`, `stopped` or `unusable`.
     pub state: String,
-    /// Why it is not `ok`.
+    /// The reason why the state is not `ok`.
     pub reason: Option<String>,
-    /// Free space of its file system in bytes.
+    /// The free space on the database's file system, in bytes.
     pub free_bytes: Option<u64>,
 }
 
 /// The validated set of components.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Baseline {
-    /// Its generation; null while none was captured.
+    /// The baseline generation; null if none has been captured.
     pub generation: Option<u64>,
-    /// The rollout under way.
+    /// The rollout in progress.
     pub rollout: Option<String>,
 }
 
-/// A member.
+/// The status of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeShown {
-    /// Its name.
+    /// The node name.
     pub name: String,
-    /// Its number.
+    /// The node ID.
     pub id: u64,
-    /// How the answering node sees it.
+    /// The state of the node as seen by the responding node.
     pub state: NodeState,
-    /// Whether it votes.
+    /// Whether the node is a voter.
     pub voter: bool,
-    /// How much of its lease is left, in milliseconds; null while leases are not in use.
+    /// The remaining lease time in milliseconds; null while leases are not in use.
     pub lease_remaining_ms: Option<u64>,
-    /// Milliseconds since it was last heard from; null for the answering node and for never.
+    /// Milliseconds since the last contact; null for the responding node and for a node that was never seen.
     pub last_seen_ms: Option<u64>,
-    /// Its networks.
+    /// The node's network addresses and their states.
     pub networks: Vec<NetworkShown>,
-    /// What it cannot run, and why.
+    /// The resources and types that the node is not ready to run, with reasons.
     pub not_ready: Vec<NotReady>,
-    /// What other nodes go before it for, and why.
+    /// The resources and types for which other nodes are preferred, with reasons.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lowered: Vec<NotReady>,
-    /// What agents have noted about it, which rules can ask for.
+    /// The node attributes set by agents, which rules can test.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// The software it runs.
+    /// The software version of the node.
     pub version: String,
-    /// What it fails together with.
+    /// The failure domain of the node.
     pub failure_domain: Option<String>,
-    /// When it was admitted.
+    /// The time at which the node was admitted.
     pub joined: String,
 }
 
-/// How a node is seen.
+/// The state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeState {
-    /// Heard from.
+    /// Heartbeats from the node are arriving.
     Up,
-    /// Not heard from.
+    /// No heartbeats from the node are arriving.
     Down,
-    /// Admitted, not a full member yet.
+    /// The node was admitted but is not a full member yet.
     Joining,
-    /// Its groups stay, nothing new comes.
+    /// The node keeps its groups but receives no new ones.
     Paused,
-    /// Its groups leave.
+    /// The node's groups are moved to other nodes.
     Draining,
-    /// A member that runs nothing until it is repaired.
+    /// The node is a member but runs nothing until it is repaired.
     Maintenance,
-    /// Itself, without a majority.
+    /// The node is the responding node and cannot reach a majority.
     Isolated,
 }
 
@@ -167,110 +167,110 @@ pub enum NodeState {
 pub struct NetworkShown {
     /// The address.
     pub address: String,
-    /// Whether heartbeats arrive from it.
+    /// Whether heartbeats arrive from this address.
     pub state: UpDown,
 }
 
-/// Up or down.
+/// The state of a network address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum UpDown {
-    /// Heard from.
+    /// Heartbeats are arriving.
     Up,
-    /// Not heard from.
+    /// No heartbeats are arriving.
     Down,
 }
 
-/// Something that a node cannot run.
+/// A resource or resource type that a node is not ready to run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NotReady {
     /// The resource type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The resource, where it is about one.
+    /// The resource, if the entry concerns a single resource.
     pub resource: Option<String>,
-    /// The group of the resource, where it is about one.
+    /// The group of that resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// How far from ready the node is.
+    /// The severity of the restriction.
     #[serde(default)]
     pub degree: Degree,
-    /// Why.
+    /// The reason for the restriction.
     pub reason: String,
 }
 
-/// How far from ready a node is for something.
+/// The severity of a readiness restriction on a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Degree {
-    /// It can run there; other nodes go before.
+    /// The resource can run on the node, but other nodes are preferred.
     Lowered,
-    /// What it stands on is not what was validated. It is not started there while another node is ready.
+    /// The resource's components differ from the baseline. It is not started here while another node is ready.
     NotReady,
-    /// It cannot run there.
+    /// The resource cannot run on the node.
     #[default]
     Unable,
 }
 
-/// A group.
+/// The status of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupShown {
-    /// Its name.
+    /// The group name.
     pub name: String,
     /// `online`, `offline`, `pending`, `partial` or `failed`.
     pub state: String,
-    /// Who owns it.
+    /// The node that owns the group.
     pub owner: Option<String>,
-    /// Its ownership generation.
+    /// The ownership generation.
     pub generation: u64,
-    /// Why it is where it is.
+    /// The reason for the current placement.
     pub reason: String,
-    /// What keeps it from running twice.
+    /// The mechanism that prevents the group from running on two nodes at once.
     pub protected_by: Option<String>,
-    /// How long a takeover may take, in milliseconds.
+    /// The upper bound of the takeover time, in milliseconds.
     pub takeover_bound_ms: Option<u64>,
-    /// What that is made of, and what protects each resource: some lines for people.
+    /// A human-readable breakdown of the takeover time and of the protection of each resource, on several lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub takeover: Option<String>,
-    /// How soon another node starts it once its owner is lost.
+    /// The expected takeover after the owner is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_lost: Option<super::ExpectedTakeover>,
-    /// Whether it survives the loss of any one node. Absent while no leader is reachable, or the leader runs an older
-    /// release.
+    /// Whether the group survives the loss of any one node. Absent while no leader is reachable, or if the leader
+    /// runs an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protection: Option<super::Protection>,
     /// Why a running clone is degraded: it lacks a primary or an instance. Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded: Option<String>,
-    /// Its resources.
+    /// The resources of the group.
     pub resources: Vec<ResourceShown>,
-    /// Only of a clone with roles: the nodes whose copies are promoted.
+    /// The nodes whose instances are promoted. Present only for a clone with roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primaries: Option<Vec<String>>,
 }
 
-/// A resource.
+/// The status of a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ResourceShown {
-    /// Its name.
+    /// The resource name.
     pub name: String,
-    /// Its type.
+    /// The resource type.
     #[serde(rename = "type")]
     pub kind: String,
     /// `online`, `offline`, `pending` or `failed`.
     pub state: String,
-    /// Why it failed, or what its type last said that is worth telling.
+    /// The cause of the failure, or the latest status message from the resource type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// Something that needs a person.
+/// A condition that needs an administrator's attention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Alarm {
-    /// The event's number; `steadfast explain` tells more.
+    /// The event ID. Pass it to `steadfast explain` for details.
     pub event: u32,
-    /// The node it is about.
+    /// The affected node.
     pub node: String,
-    /// What is wrong.
+    /// A description of the problem.
     pub text: String,
 }

@@ -1,45 +1,45 @@
-//! Requests that change the wanted state of groups, resources and the cluster.
+//! Requests that change the desired state of groups, resources and the cluster.
 
 use model::NodeName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use utoipa::ToSchema;
 
-/// Where a group is to be.
+/// A request to move a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MoveRequest {
-    /// The node; absent: the best one that the group is not on.
+    /// The target node. The default is the best node other than the current owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub to: Option<NodeName>,
-    /// Only say which node it would be.
+    /// Report the target node without moving the group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
-    /// What was asked before is not wanted any more.
+    /// Cancel an earlier move request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cancel: bool,
 }
 
-/// Go on without a majority that is lost for good.
+/// A request to force quorum after a majority of the voters is permanently lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuorumForce {
-    /// The nodes that are lost for good, and switched off. All other nodes must be up.
+    /// The nodes that are permanently lost and powered off. All other nodes must be up.
     pub lost: Vec<String>,
-    /// Those of them whose data is wiped before they start again.
+    /// The lost nodes whose data will be wiped before they start again.
     #[serde(default)]
     pub will_be_wiped: Vec<String>,
-    /// Switch them off by their fence devices first, and leave them off.
+    /// Power off the lost nodes with their fence devices first, and leave them off.
     #[serde(default)]
     pub fence: bool,
 }
 
-/// Drain a node, fence it, verify its reboot and resume it.
+/// A request to drain a node, fence it, verify its reboot and resume it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FenceRequest {
-    /// The file of the fence device; absent: the node's first device.
+    /// The path of the fence device file. The default is the node's first device.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub device: Option<String>,
-    /// How many seconds the node may take to return, from 1 to 86400; absent: 900.
+    /// The time in seconds that the node may take to return, from 1 to 86400. The default is 900.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_s: Option<u64>,
 }
@@ -51,48 +51,49 @@ impl FenceRequest {
     pub const MAX_TIMEOUT_S: u64 = 86_400;
 }
 
-/// Give a place that runs no code the third vote of two nodes.
+/// A request to configure a passive tiebreaker (one that runs no Steadfast process) for a two-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ThirdVoteRequest {
-    /// A directory that all nodes mount (`dir:/mnt/nas/steadfast`), an object (`s3:https://host/bucket/key`), or a shared
-    /// disk (`disk:/dev/disk/by-id/…`); or `fence`: the fence devices of the nodes.
+    /// A file share witness that all nodes mount (`dir:/mnt/nas/steadfast`), a cloud witness
+    /// (`s3:https://host/bucket/key`), a disk witness (`disk:/dev/disk/by-id/…`), or `fence` to use the nodes'
+    /// fence devices.
     pub place: String,
-    /// A file on each node with the keys of the object store.
+    /// The path, on each node, of the file that contains the credentials of the object store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<String>,
 }
 
-/// The place with the third vote, as the answering node sees it.
+/// The status of the tiebreaker as seen by the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ThirdVoteShown {
-    /// The place.
+    /// The location of the tiebreaker.
     pub place: String,
-    /// A file on each node with the keys of the object store.
+    /// The path, on each node, of the file that contains the credentials of the object store.
     pub credentials: Option<String>,
-    /// Whether it has a vote now. It rests while one node votes alone, or three do.
+    /// Whether the tiebreaker currently has a vote. It is inactive while there are one or three voting nodes.
     pub votes: bool,
-    /// How long it took to answer, in milliseconds; absent: it did not.
+    /// The response time in milliseconds; absent if the tiebreaker did not respond.
     pub answered_in_ms: Option<u64>,
-    /// Why it cannot be relied on.
+    /// The reason why the tiebreaker is unreliable.
     pub problem: Option<String>,
 }
 
-/// Whether something is in maintenance.
+/// A request to turn maintenance mode on or off.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MaintenanceRequest {
-    /// True: nothing is started, stopped or moved.
+    /// If true, no resources are started, stopped or moved.
     pub on: bool,
 }
 
-/// What can be done with a resource.
+/// An action on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ResourceVerb {
-    /// It is taken for failed, as if it had been noticed.
+    /// Mark the resource as failed, as if a health check had failed.
     Fail,
-    /// Its failures are forgotten.
+    /// Clear the recorded failures of the resource.
     Clear,
-    /// It is stopped and started where it is.
+    /// Stop and start the resource on its current node.
     Restart,
 }
 

@@ -1,45 +1,45 @@
-//! The verdict of every node for every group, and the terms of takeovers.
+//! The verdict of every node for every group, and the breakdown of takeover delays.
 
 use planner::verdicts::NodeVerdict;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Where a group is, where it could be, and how long a takeover waits.
+/// The current and possible placement of a group, and its takeover delay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupOutlook {
-    /// Its name.
+    /// The group name.
     pub group: String,
-    /// Each has `node`, `reason` and `part`: `has`, `takes-over`, `ready`, `not-ready` or `barred`.
+    /// One verdict per node, with `node`, `reason` and `part` (`has`, `takes-over`, `ready`, `not-ready` or `barred`).
     #[schema(value_type = Vec<Object>)]
     pub nodes: Vec<NodeVerdict>,
-    /// The wait for each resource after the loss of the owner. The longest one counts.
+    /// The delay for each resource after the owner is lost. The longest delay applies to the group.
     pub takeover: Vec<ResourceWait>,
 }
 
 /// The wait before a resource may start on another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ResourceWait {
-    /// Its name.
+    /// The resource name.
     pub resource: String,
-    /// As `protected_by` of a group.
+    /// The protection mechanism, as in `protected_by` of a group.
     pub protected_by: String,
-    /// The same in a sentence.
+    /// A human-readable description of that mechanism.
     pub protection: String,
-    /// The sum of the terms with the drift of clocks, rounded up; none: until a fence or a person confirms.
+    /// The sum of the terms plus clock drift, rounded up; null if the start waits for fencing or manual confirmation.
     pub wait_ms: Option<u64>,
-    /// The parts of the sum.
+    /// The terms of the sum.
     pub terms: Vec<WaitTerm>,
-    /// Changes that would shorten it.
+    /// Changes that would shorten the delay.
     pub shorter_with: Vec<String>,
 }
 
-/// A part of a wait.
+/// One term of a takeover delay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitTerm {
     /// `lease`, `restart-grace`, `watchdog`, `stall`, `pause` or `in-flight`.
     pub name: String,
-    /// How often it counts.
+    /// The multiplier of the term.
     pub times: u32,
-    /// Its length.
+    /// The duration in milliseconds.
     pub ms: u64,
 }

@@ -1,6 +1,6 @@
-//! The client against servers that behave, misbehave, or are not Steadfast.
+//! Tests the client against correct servers, faulty servers and servers that are not Steadfast.
 
-#![allow(clippy::unwrap_used, reason = "a helper of a test fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod network;
 mod server;

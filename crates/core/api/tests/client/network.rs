@@ -1,4 +1,4 @@
-//! TLS: who is trusted, who is not, and what happens with several addresses.
+//! TLS: certificate verification, client authentication, and failover between addresses.
 
 use crate::server::{json, on_port};
 use api::client::{Auth, Client, ClientError, InvalidCredential, SERVER_NAME};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
-/// Authorities of different clusters bear one name and differ in their key, which is the harder case.
+/// Creates a CA. All test CAs have the same name and differ only in their keys, which is the harder case.
 fn authority() -> Authority {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "Steadfast cluster authority");
@@ -27,7 +27,7 @@ fn signed(authority: &Authority, params: &CertificateParams) -> (rcgen::Certific
     (params.signed_by(&key, authority).unwrap(), key)
 }
 
-/// A server with a certificate of `authority`, that asks for client certificates of `clients`.
+/// Configures a server with a certificate from `authority` that requires client certificates from `clients`.
 fn server(authority: &Authority, params: &CertificateParams, clients: Option<&Authority>) -> ServerConfig {
     let (certificate, key) = signed(authority, params);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -68,10 +68,10 @@ fn client(addresses: &[Endpoint], authority: &Authority, auth: Auth) -> Client {
 #[tokio::test]
 async fn a_node_is_known_by_its_authority_and_the_constant_name_not_by_its_address() {
     let ca = authority();
-    let (address, seen) = on_port(Some(server(&ca, &node(SERVER_NAME), None)), export());
+    let (address, requests) = on_port(Some(server(&ca, &node(SERVER_NAME), None)), export());
     assert_eq!(client(&[address], &ca, token()).export().await.unwrap().revision, 7);
-    let seen = seen.lock().unwrap().remove(0);
-    assert!(seen.contains("authorization: Bearer hunter2\r\n"), "{seen}");
+    let requests = requests.lock().unwrap().remove(0);
+    assert!(requests.contains("authorization: Bearer hunter2\r\n"), "{requests}");
 }
 
 #[tokio::test]
@@ -84,12 +84,13 @@ async fn a_client_certificate_is_shown() {
 #[tokio::test]
 async fn a_refused_client_certificate_is_told_as_such() {
     let ca = authority();
-    let (address, seen) = on_port(Some(server(&ca, &node(SERVER_NAME), Some(&ca))), export());
+    let (address, requests) = on_port(Some(server(&ca, &node(SERVER_NAME), Some(&ca))), export());
     let error = client(&[address], &ca, certificate(&authority())).export().await.unwrap_err();
-    // The server's reason can be lost when it closes at once; it must never look like a success.
-    let told = matches!(&error, ClientError::Problem(problem) if problem.message.contains("refuses the client certificate"));
-    assert!(told || matches!(error, ClientError::Unreachable { .. }), "{error:?}");
-    assert!(seen.lock().unwrap().is_empty());
+    // The TLS alert can be lost if the server closes the connection immediately. The request must fail either way.
+    let expected = "rejected the client certificate";
+    let is_rejected = matches!(&error, ClientError::Problem(problem) if problem.message.contains(expected));
+    assert!(is_rejected || matches!(error, ClientError::Unreachable { .. }), "{error:?}");
+    assert!(requests.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -99,18 +100,18 @@ async fn whoever_is_not_a_node_of_this_cluster_is_refused_by_name() {
     old.not_before = date_time_ymd(2020, 1, 1);
     old.not_after = date_time_ymd(2021, 1, 1);
     let foreign = Some(server(&authority(), &node(SERVER_NAME), None));
-    for (tls, words) in [
+    for (tls, expected) in [
         (foreign, "belongs to another cluster"),
         (Some(server(&ca, &old, None)), "compare the clocks"),
-        (Some(server(&ca, &node("admin.example"), None)), "not that of a node"),
-        (None, "does not speak TLS 1.3"),
+        (Some(server(&ca, &node("admin.example"), None)), "not a node certificate"),
+        (None, "does not support TLS 1.3"),
     ] {
-        let (address, seen) = on_port(tls, export());
+        let (address, requests) = on_port(tls, export());
         let error = client(&[address], &ca, token()).export().await.unwrap_err();
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
-        assert!(error.to_string().contains(words), "{error}");
-        let sent = seen.lock().unwrap().concat();
-        assert!(!sent.contains("hunter2"), "the token must not be sent: {words}");
+        assert!(error.to_string().contains(expected), "{error}");
+        let sent = requests.lock().unwrap().concat();
+        assert!(!sent.contains("hunter2"), "the token must not be sent: {expected}");
     }
 }
 
@@ -126,10 +127,10 @@ async fn a_server_that_offers_only_tls_1_2_is_refused() {
             vec![certificate.der().clone()],
             PrivateKeyDer::try_from(key.serialize_der()).unwrap(),
         );
-    let (address, seen) = on_port(Some(config.unwrap()), export());
+    let (address, requests) = on_port(Some(config.unwrap()), export());
     let error = client(&[address], &ca, token()).export().await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
-    assert!(!seen.lock().unwrap().concat().contains("hunter2"), "the token must not be sent");
+    assert!(!requests.lock().unwrap().concat().contains("hunter2"), "the token must not be sent");
 }
 
 #[tokio::test]
@@ -143,7 +144,7 @@ async fn the_next_address_is_tried_and_all_are_named_when_none_answers() {
     assert_eq!(client(&[closed, good], &ca, token()).export().await.unwrap().revision, 7);
     let (plain, _) = on_port(None, export());
     let error = client(&[closed, plain], &ca, token()).export().await.unwrap_err();
-    assert_eq!(error.what(), "no node answers");
+    assert_eq!(error.what(), "no node can be reached");
     let why = error.why();
     assert!(why[0].starts_with(&format!("{closed}: connection refused")), "{why:?}");
     assert!(why[1].starts_with(&plain.to_string()), "{why:?}");
@@ -153,13 +154,13 @@ async fn the_next_address_is_tried_and_all_are_named_when_none_answers() {
 async fn a_read_goes_on_to_the_next_address_and_a_write_never_does() {
     let ca = authority();
     let (mute, _) = on_port(Some(server(&ca, &node(SERVER_NAME), None)), Vec::new());
-    let (good, seen) = on_port(Some(server(&ca, &node(SERVER_NAME), None)), export());
+    let (good, requests) = on_port(Some(server(&ca, &node(SERVER_NAME), None)), export());
     let client = client(&[mute, good], &ca, token());
     assert_eq!(client.export().await.unwrap().revision, 7);
-    seen.lock().unwrap().clear();
+    requests.lock().unwrap().clear();
     let error = client.evict(&"n2".parse().unwrap()).await.unwrap_err();
     assert!(matches!(error, ClientError::Unanswered(_)), "{error:?}");
-    assert!(seen.lock().unwrap().is_empty());
+    assert!(requests.lock().unwrap().is_empty());
 }
 
 #[test]
@@ -167,17 +168,17 @@ fn unusable_credentials_are_told_apart_and_keys_are_not_quoted() {
     let (ca, other) = (authority(), authority());
     let address = vec!["127.0.0.1:7400".parse().unwrap()];
     let (mine, key) = signed(&ca, &CertificateParams::default());
-    let made = |ca_pem: &str, certificate_pem: &str, key_pem: &str| {
+    let build_client = |ca_pem: &str, certificate_pem: &str, key_pem: &str| {
         let key_pem = Secret::new(key_pem);
         let auth = Auth::Certificate { certificate_pem: certificate_pem.to_owned(), key_pem };
         Client::tls(address.clone(), ca_pem, auth).map(drop)
     };
     let key = key.serialize_pem();
-    assert!(made(&ca.pem(), &mine.pem(), &key).is_ok());
-    assert!(matches!(made("x", &mine.pem(), &key), Err(InvalidCredential::Authority(_))));
-    assert!(matches!(made(&ca.pem(), &key, &key), Err(InvalidCredential::Certificate(_))));
-    assert!(matches!(made(&ca.pem(), &mine.pem(), "hunter2"), Err(InvalidCredential::Key)));
-    assert!(matches!(made(&ca.pem(), &other.pem(), &key), Err(InvalidCredential::Mismatch(_))));
+    assert!(build_client(&ca.pem(), &mine.pem(), &key).is_ok());
+    assert!(matches!(build_client("x", &mine.pem(), &key), Err(InvalidCredential::Authority(_))));
+    assert!(matches!(build_client(&ca.pem(), &key, &key), Err(InvalidCredential::Certificate(_))));
+    assert!(matches!(build_client(&ca.pem(), &mine.pem(), "hunter2"), Err(InvalidCredential::Key)));
+    assert!(matches!(build_client(&ca.pem(), &other.pem(), &key), Err(InvalidCredential::Mismatch(_))));
     let cut = Auth::Token(Secret::new("two words\n"));
     assert!(matches!(Client::tls(address.clone(), &ca.pem(), cut), Err(InvalidCredential::Token)));
     assert!(matches!(Client::tls(Vec::new(), &ca.pem(), token()), Err(InvalidCredential::NoAddress)));

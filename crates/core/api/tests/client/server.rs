@@ -1,4 +1,4 @@
-//! Servers of a few lines: they read one request per connection and answer with given bytes.
+//! Minimal test servers that read one request per connection and send a fixed response.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 /// The requests that a server has received, headers and body.
 pub(crate) type Seen = Arc<Mutex<Vec<String>>>;
 
-/// An answer in JSON with its length.
+/// Builds an HTTP response with a JSON body and a `Content-Length` header.
 pub(crate) fn json(status: &str, body: &str) -> Vec<u8> {
     format!(
         "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
@@ -18,45 +18,45 @@ pub(crate) fn json(status: &str, body: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Answers every connection to a new socket at `path` with `answer`.
-pub(crate) fn on_socket(path: &Path, answer: Vec<u8>) -> Seen {
+/// Listens on a new Unix socket at `path` and sends `response` on every connection.
+pub(crate) fn on_socket(path: &Path, response: Vec<u8>) -> Seen {
     let listener = UnixListener::bind(path).unwrap();
-    let seen = Seen::default();
-    let record = Arc::clone(&seen);
+    let requests = Seen::default();
+    let record = Arc::clone(&requests);
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
-            serve(stream, &answer, &record);
+            serve(stream, &response, &record);
         }
     });
-    seen
+    requests
 }
 
-/// Answers every connection to a new port with `answer`, through TLS if a configuration is given.
-pub(crate) fn on_port(tls: Option<rustls::ServerConfig>, answer: Vec<u8>) -> (model::Endpoint, Seen) {
+/// Listens on a new TCP port and sends `response` on every connection, over TLS if `tls` is given.
+pub(crate) fn on_port(tls: Option<rustls::ServerConfig>, response: Vec<u8>) -> (model::Endpoint, Seen) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = model::Endpoint(listener.local_addr().unwrap());
-    let seen = Seen::default();
-    let record = Arc::clone(&seen);
+    let requests = Seen::default();
+    let record = Arc::clone(&requests);
     let tls = tls.map(Arc::new);
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
             match &tls {
-                None => serve(stream, &answer, &record),
+                None => serve(stream, &response, &record),
                 Some(config) => {
                     let session = rustls::ServerConnection::new(Arc::clone(config)).unwrap();
-                    serve(rustls::StreamOwned::new(session, stream), &answer, &record);
+                    serve(rustls::StreamOwned::new(session, stream), &response, &record);
                 }
             }
         }
     });
-    (address, seen)
+    (address, requests)
 }
 
-/// Whatever goes wrong with one connection ends that connection, as in any server.
-fn serve(mut stream: impl Read + Write, answer: &[u8], seen: &Seen) {
+/// Serves one connection. An error ends only that connection.
+fn serve(mut stream: impl Read + Write, response: &[u8], requests: &Seen) {
     if let Some(request) = request(&mut stream) {
-        seen.lock().unwrap().push(request);
-        let _ = stream.write_all(answer).and_then(|()| stream.flush());
+        requests.lock().unwrap().push(request);
+        let _ = stream.write_all(response).and_then(|()| stream.flush());
     }
 }
 
@@ -65,7 +65,7 @@ fn request(stream: &mut impl Read) -> Option<String> {
     let mut chunk = [0; 4096];
     loop {
         let text = String::from_utf8_lossy(&bytes).into_owned();
-        // What cannot become HTTP is answered at once, as web servers do.
+        // Respond immediately to input that cannot be HTTP, as web servers do.
         if bytes.first().is_some_and(|first| !first.is_ascii_uppercase()) {
             return Some(text);
         }

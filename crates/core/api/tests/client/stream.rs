@@ -1,4 +1,4 @@
-//! Events as they happen.
+//! The live event stream.
 
 use crate::server::{json, on_socket};
 use api::EventQuery;
@@ -17,14 +17,14 @@ async fn events_arrive_one_by_one_until_the_node_ends_the_stream() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("s");
     let body = format!(": alive\n\ndata: {EVENT}\n\nevent: later-invention\ndata: 1\n\ndata: {EVENT}\n\n");
-    let seen = on_socket(&path, stream(&body));
+    let requests = on_socket(&path, stream(&body));
     let query = EventQuery { since: Some("15m".to_owned()), ..EventQuery::default() };
     let mut stream = Client::unix(&path).events_stream(&query).await.unwrap();
     assert_eq!(stream.next().await.unwrap().unwrap().seq, 17);
     assert_eq!(stream.next().await.unwrap().unwrap().id, 1011);
     assert!(stream.next().await.unwrap().is_none());
-    let seen = seen.lock().unwrap().remove(0);
-    assert!(seen.starts_with("GET /v1/events/stream?since=15m HTTP/1.1\r\n"), "{seen}");
+    let requests = requests.lock().unwrap().remove(0);
+    assert!(requests.starts_with("GET /v1/events/stream?since=15m HTTP/1.1\r\n"), "{requests}");
 }
 
 #[tokio::test]
