@@ -1,10 +1,10 @@
-//! The agents that distributions bring, to know a misspelt one.
+//! The names of the OCF agents that distributions ship, used to detect misspellings.
 //!
-//! Which agents there are, only the nodes know; a file is also checked where none can be asked.
+//! Only the nodes know which agents are installed, but a file can also be checked offline.
 
 use model::TypeName;
 
-/// The providers of these agents, with their agents.
+/// The well-known providers and their agents.
 const KNOWN: [(&str, &[&str]); 3] = [
     ("heartbeat", HEARTBEAT),
     (
@@ -106,26 +106,26 @@ const HEARTBEAT: &[&str] = &[
     "vsftpd",
 ];
 
-/// A type that was probably meant.
+/// A suggested correction for a type name.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Meant {
     pub(crate) name: String,
-    /// Only capital letters, dashes or underscores differ.
+    /// Whether the names differ only in case, hyphens or underscores.
     pub(crate) is_same_word: bool,
 }
 
-/// What an `ocf:` type with a name that nobody brings was probably meant to be.
+/// Suggests a correction for an `ocf:` type that looks like a misspelling of a well-known agent.
 pub(crate) fn agent_meant(kind: &TypeName) -> Option<Meant> {
     let (provider, agent) = kind.as_str().strip_prefix("ocf:")?.split_once(':')?;
-    let of_provider = KNOWN.iter().find(|(name, _)| *name == provider);
-    match of_provider {
+    let known_provider = KNOWN.iter().find(|(name, _)| *name == provider);
+    match known_provider {
         Some((_, agents)) if agents.contains(&agent) => return None,
         Some((_, agents)) => {
             if let Some(same) = agents.iter().find(|known| plain(known) == plain(agent)) {
                 return Some(Meant { name: format!("ocf:{provider}:{same}"), is_same_word: true });
             }
         }
-        // Anybody may be a provider; only a slip in a known name is one.
+        // Any provider name is valid. It is suspicious only if it is one edit away from a well-known one.
         None if !KNOWN.iter().any(|(name, _)| strsim::osa_distance(name, provider) <= 1) => return None,
         None => {}
     }
@@ -133,7 +133,7 @@ pub(crate) fn agent_meant(kind: &TypeName) -> Option<Meant> {
     Some(Meant { name, is_same_word: false })
 }
 
-/// The type of a well-known agent of this name, in whatever letters.
+/// Returns the type of the well-known agent with this name, ignoring case, hyphens and underscores.
 pub(crate) fn well_known(agent: &str) -> Option<String> {
     let found = |provider: &str, agents: &[&str]| {
         let same = agents.iter().find(|known| plain(known) == plain(agent))?;
@@ -142,17 +142,17 @@ pub(crate) fn well_known(agent: &str) -> Option<String> {
     KNOWN.iter().find_map(|(provider, agents)| found(provider, agents))
 }
 
-/// The type of a well-known agent whose name differs in one letter. Another digit is another version
-/// (`apache2`), and short names are all alike.
+/// Returns the type of a well-known agent whose name is one edit away. Different digits denote a different
+/// version (`apache2`), not a typo. Short names are skipped, because they all resemble each other.
 fn slip(agent: &str) -> Option<String> {
     let digits = |name: &str| name.chars().filter(char::is_ascii_digit).collect::<String>();
-    let is_slip = |known: &&&str| {
+    let is_typo = |known: &&&str| {
         known.len() >= 5
             && digits(known) == digits(agent)
             && strsim::osa_distance(&plain(known), &plain(agent)) == 1
     };
     KNOWN.iter().find_map(|(provider, agents)| {
-        agents.iter().find(is_slip).map(|known| format!("ocf:{provider}:{known}"))
+        agents.iter().find(is_typo).map(|known| format!("ocf:{provider}:{known}"))
     })
 }
 

@@ -1,7 +1,7 @@
 //! Checks that concern several sections of a file.
 //!
-//! Every check takes what could be read and reports what is wrong with it. Where a name could
-//! not be read, "there is no such …" would be a guess, so it is not said.
+//! Each check works on the parts that could be parsed. If any name was invalid, references to unknown names
+//! are not reported, because they may refer to that name.
 
 mod care;
 mod circles;
@@ -21,8 +21,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fmt::Display;
 
-/// Everything that must hold in and between groups. The answer is those groups that claim the same thing of
-/// a node, and should rather not share one.
+/// Runs all checks within and between groups. Returns the pairs of groups that claim the same node-local item
+/// and should therefore be placed on different nodes.
 pub(crate) fn groups(
     groups: &[PlacedGroup],
     nodes: &[PlacedNode],
@@ -35,7 +35,7 @@ pub(crate) fn groups(
         dependencies::check(group, groups, findings);
         care::check(group, findings);
         if group.resources.is_empty() {
-            findings.warning(&group.span, format!("{} has no resource, so it does nothing", group.what()));
+            findings.warning(&group.span, format!("{} has no resources and no effect", group.what()));
         }
     }
     let links = links::links(groups, findings);
@@ -46,17 +46,17 @@ pub(crate) fn groups(
     claims::check(groups, findings)
 }
 
-/// A node is described once.
+/// Checks that node names are unique.
 pub(crate) fn nodes(nodes: &[PlacedNode], findings: &mut Findings<'_>) {
     unique(nodes.iter().map(|node| &node.name), "node", "in the file", findings);
 }
 
-/// A type is registered once.
+/// Checks that plug-in type names are unique.
 pub(crate) fn types(types: &[PlacedType], findings: &mut Findings<'_>) {
-    unique(types.iter().filter_map(|one| one.name.as_ref()), "type", "in the file", findings);
+    unique(types.iter().filter_map(|plugin| plugin.name.as_ref()), "type", "in the file", findings);
 }
 
-/// What the cluster's section says of groups.
+/// Checks the references to groups in `[cluster]`.
 pub(crate) fn cluster(cluster: Option<&PlacedCluster>, groups: &[PlacedGroup], findings: &mut Findings<'_>) {
     if let Some(cluster) = cluster {
         turns::check(cluster, groups, findings);
@@ -78,7 +78,7 @@ fn unique<'p, T: Ord + Display + 'p>(
             Entry::Occupied(first) => {
                 let line = findings.line(&first.get().span);
                 let message =
-                    format!("a second {kind} named `{}` {within}; the first is on line {line}", name.value);
+                    format!("duplicate {kind} `{}` {within}; first defined on line {line}", name.value);
                 findings.error(&name.span, message);
             }
         }

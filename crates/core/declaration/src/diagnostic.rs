@@ -1,41 +1,41 @@
-//! A remark about a place in the file, as data and as text.
+//! Errors and warnings with their locations in the file, and their rendering as text.
 
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 
-/// The severity of a remark.
+/// The severity of a diagnostic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
     /// The file cannot be applied.
     Error,
-    /// The file can be applied, and may not mean what it seems to.
+    /// The file can be applied, but may not do what was intended.
     Warning,
 }
 
-/// A remark about a place in the file. Everything in it is safe to print: control characters of
-/// the file have been replaced.
+/// An error or warning at a location in the file. All fields are safe to print: control characters from the
+/// file have been replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnostic {
-    /// How serious it is.
+    /// The severity.
     pub severity: Severity,
-    /// Its line, from 1.
+    /// The line number, starting at 1.
     pub line: u32,
-    /// Its column in characters, from 1.
+    /// The column in characters, starting at 1.
     pub column: u32,
-    /// How many characters of the line it is about, at least 1.
+    /// The length of the affected text in characters, at least 1.
     pub length: u32,
-    /// What is wrong and what was expected.
+    /// A description of the problem and of the expected input.
     pub message: String,
-    /// The nearest valid word, or what to write instead.
+    /// The closest valid name, or other replacement text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suggestion: Option<String>,
-    /// The line itself, one character for each of the file's; a very long line is cut.
+    /// The text of the line, with the same character positions as in the file. A very long line is truncated.
     pub source_line: String,
 }
 
 impl Diagnostic {
-    /// The remark with its line and a caret, as compilers print it:
+    /// Renders the diagnostic with its source line and carets, in the style of a compiler:
     ///
     /// ```text
     /// error: cluster.toml:12:1: unknown key `adress` in resource `ip`
@@ -55,7 +55,7 @@ impl Diagnostic {
         let margin = " ".repeat(line.to_string().len());
         let shown = self.source_line.chars().count();
         let before = column as usize - 1;
-        // Writing to a String cannot fail; a caret beyond a cut line would point at nothing.
+        // Writing to a String cannot fail. The excerpt is omitted if the column is beyond a truncated line.
         if before <= shown {
             let carets = "^".repeat((self.length as usize).min((shown - before).max(1)));
             let _ = writeln!(out, "{margin} |\n{line} | {}", self.source_line);
@@ -68,8 +68,8 @@ impl Diagnostic {
     }
 }
 
-/// Every remark, rendered, with an empty line between.
+/// Renders all diagnostics, separated by blank lines.
 #[must_use]
 pub fn render(diagnostics: &[Diagnostic], file_name: &str) -> String {
-    diagnostics.iter().map(|one| one.render(file_name)).collect::<Vec<_>>().join("\n")
+    diagnostics.iter().map(|diagnostic| diagnostic.render(file_name)).collect::<Vec<_>>().join("\n")
 }

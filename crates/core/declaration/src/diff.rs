@@ -1,7 +1,7 @@
-//! The differences between two declarations.
+//! The differences between two cluster configurations.
 //!
-//! Things are recognised by their names: a group that was renamed is one removed and one added,
-//! which is also what the cluster will do. What the new file omits is removed, and the diff says so.
+//! Objects are matched by name, so a renamed group appears as one removal and one addition, which is also
+//! how the cluster treats it. Objects that the new file omits are removed, and the diff states this.
 
 mod compare;
 mod interruptions;
@@ -14,23 +14,23 @@ pub use interruptions::interruptions;
 use model::{GroupName, NodeName, ResourceName, TypeName};
 use serde::{Deserialize, Serialize};
 
-/// Everything that would change.
+/// All changes between two configurations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diff {
-    /// The changes, the cluster's first, then those of nodes, types, groups and their resources.
+    /// The changes in this order: cluster, nodes, types, groups with their resources.
     pub changes: Vec<Change>,
-    /// Whether the text differs at all, be it in comments or layout alone.
+    /// Whether the text differs at all, even if only in comments or formatting.
     pub text_differs: bool,
 }
 
-/// A change of one thing.
+/// A change to one object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// What changes.
+    /// The affected object.
     pub item: Item,
-    /// Whether it was added, removed or changed.
+    /// Whether the object was added, removed or changed.
     pub kind: ChangeKind,
-    /// Its keys: all of an added thing, the different ones of a changed thing, none of a removed one.
+    /// All keys of an added object, the differing keys of a changed object, and none for a removed object.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<KeyChange>,
 }
@@ -39,23 +39,23 @@ pub struct Change {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ChangeKind {
-    /// It is new.
+    /// The object is new.
     Added,
-    /// Some of its keys are different.
+    /// Some keys of the object differ.
     Changed,
-    /// The new file does not mention it.
+    /// The new file omits the object.
     Removed,
 }
 
-/// Something that a file declares.
+/// An object in the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Item {
     /// The cluster as a whole.
     Cluster,
-    /// What is said of a node.
+    /// The settings of a node.
     Node(NodeName),
-    /// A type of a plug-in.
+    /// A plug-in type.
     Type(TypeName),
     /// A group.
     Group(GroupName),
@@ -68,16 +68,16 @@ pub enum Item {
 pub struct KeyChange {
     /// The key.
     pub key: String,
-    /// What it was; absent where it was not said.
+    /// The old value; absent if the key was not set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old: Option<String>,
-    /// What it is; absent where it is no longer said.
+    /// The new value; absent if the key is no longer set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new: Option<String>,
 }
 
 impl Diff {
-    /// Whether nothing at all would change, not even a comment.
+    /// Returns whether nothing would change, not even a comment.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty() && !self.text_differs

@@ -1,10 +1,10 @@
-//! Edits of the declarative text for forms. Comments, order and everything that is not edited stay as they are.
+//! Edits the configuration text on behalf of forms, preserving comments, order and all unedited text.
 //!
-//! Values are not judged here: the result goes through [`parse`](crate::parse()) like any other file.
+//! Values are not validated here: the result goes through [`parse`](crate::parse()) like any other file.
 
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table, TableLike, Value};
 
-/// A section of the file, by its names.
+/// Identifies a section of the file.
 #[derive(Debug, Clone, Copy)]
 pub enum Section<'n> {
     /// `[cluster]`.
@@ -13,11 +13,11 @@ pub enum Section<'n> {
     Node(&'n str),
     /// A `[[group]]`.
     Group(&'n str),
-    /// A `[[group.resource]]`: its group, and its own name.
+    /// A `[[group.resource]]`, by group name and resource name.
     Resource(&'n str, &'n str),
 }
 
-/// The TOML type that the text of a form's field stands for.
+/// The TOML type that a form field is converted to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
     /// A string.
@@ -30,7 +30,7 @@ pub enum Shape {
     Names,
 }
 
-/// A declarative text that is being edited.
+/// A configuration that is being edited.
 #[derive(Debug)]
 pub struct Document {
     toml: DocumentMut,
@@ -38,23 +38,23 @@ pub struct Document {
 }
 
 impl Document {
-    /// Reads a text that was applied before.
+    /// Parses a previously applied configuration.
     ///
     /// # Errors
-    /// It is no TOML.
+    /// Returns a message if the text is not valid TOML.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let toml = text.parse().map_err(|error| format!("the file cannot be edited by forms: {error}"))?;
+        let toml = text.parse().map_err(|error| format!("the file cannot be edited with forms: {error}"))?;
         Ok(Self { toml, has_crlf: text.contains("\r\n") })
     }
 
-    /// The text, with the line ends that it had.
+    /// Returns the text with its original line endings.
     #[must_use]
     pub fn text(&self) -> String {
         let text = self.toml.to_string().replace("\r\n", "\n");
         if self.has_crlf { text.replace('\n', "\r\n") } else { text }
     }
 
-    /// The table of a section, which is added if the file lacks it.
+    /// Returns the table of a section, adding the section if it does not exist.
     fn table(&mut self, section: Section<'_>) -> Option<&mut dyn TableLike> {
         let root = self.toml.as_table_mut();
         Some(match section {
@@ -67,7 +67,7 @@ impl Document {
         })
     }
 
-    /// The value of `key` or `table.key` as a form shows it; empty if it is not set.
+    /// Returns the value of `key` or `table.key` as form text; empty if it is not set.
     pub fn value(&mut self, section: Section<'_>, key: &str, shape: Shape) -> String {
         let item = self.table(section).and_then(|table| match key.split_once('.') {
             Some((inner, key)) => table.get(inner)?.get(key),
@@ -83,13 +83,13 @@ impl Document {
         if self.value(section, key, shape).trim() == text.trim() {
             return;
         }
-        let place = self.table(section).and_then(|table| match key.split_once('.') {
+        let target = self.table(section).and_then(|table| match key.split_once('.') {
             Some((inner, key)) => {
                 Some((table.entry(inner).or_insert(toml_edit::table()).as_table_like_mut()?, key))
             }
             None => Some((table, key)),
         });
-        let Some((table, key)) = place else { return };
+        let Some((table, key)) = target else { return };
         let mut value = field_value(text.trim(), shape);
         match table.get_mut(key).and_then(Item::as_value_mut) {
             _ if text.trim().is_empty() => drop(table.remove(key)),
@@ -109,7 +109,7 @@ impl Document {
             Section::Node(name) => (tables(root, "node"), name),
             Section::Group(name) => (tables(root, "group"), name),
             Section::Resource(group, name) => {
-                (named_table(root, "group", group).and_then(|it| tables(it, "resource")), name)
+                (named_table(root, "group", group).and_then(|table| tables(table, "resource")), name)
             }
         };
         if let Some(tables) = tables {
@@ -122,7 +122,7 @@ fn has_name(table: &Table, name: &str) -> bool {
     table.get("name").and_then(Item::as_str) == Some(name)
 }
 
-/// The sections `[[key]]` below `parent`. Those written inline become sections.
+/// Returns the `[[key]]` sections under `parent`. Inline tables are converted to sections.
 fn tables<'t>(parent: &'t mut Table, key: &str) -> Option<&'t mut ArrayOfTables> {
     if !parent.get(key).is_some_and(Item::is_array_of_tables) {
         let inline = parent.remove(key).and_then(|item| item.into_array_of_tables().ok());

@@ -1,14 +1,14 @@
-//! Collecting everything that is wrong with a file, within bounds.
+//! Collects a bounded number of errors and warnings about a file.
 
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::nearest::nearest;
 use crate::place::{Lines, Span, printable, quoted};
 
-/// The most errors, and the most warnings, that are kept. Nobody reads more, and a hostile file
-/// could otherwise be answered with a hundred times its size.
+/// The maximum number of errors, and separately of warnings, that are kept. More are not useful, and without
+/// a limit a malicious file could produce a response a hundred times its size.
 const KEPT_MAX: usize = 100;
 
-/// The findings so far in one text.
+/// The diagnostics collected so far for one file.
 pub(crate) struct Findings<'t> {
     lines: Lines<'t>,
     errors: Kept,
@@ -26,24 +26,24 @@ impl<'t> Findings<'t> {
         Self { lines: Lines::new(text), errors: Kept::default(), warnings: Kept::default() }
     }
 
-    /// The line of a place, for messages about two places.
+    /// Returns the line number of a span, for messages that refer to a second location.
     pub(crate) fn line(&self, span: &Span) -> usize {
         self.lines.line(span.start)
     }
 
-    /// Whether a section is written with a header of its own, so that what follows belongs to it.
+    /// Returns whether a table is written with a `[header]`, so that the keys after it belong to it.
     pub(crate) fn has_header(&self, section: &Span) -> bool {
         self.lines.begins_with_bracket(section.start)
     }
 
-    /// The header at whose first name this place is, if more names follow in it: `[[group.resource]]`.
+    /// Returns the header on the line of `first_name` if it has a dotted name, such as `[[group.resource]]`.
     pub(crate) fn header_of_part(&self, first_name: &Span) -> Option<String> {
         let line = self.lines.position(first_name).source_line;
         let name = line.trim().strip_prefix('[')?.trim_start_matches('[').split(']').next()?;
         name.contains('.').then(|| quoted(line.trim()))
     }
 
-    /// A key with its value, if they have a line of their own; else the key.
+    /// Returns the key and its value if the key begins its line, and otherwise only the key.
     pub(crate) fn statement(&self, key: &Span) -> String {
         quoted(self.lines.statement(key).trim_end())
     }
@@ -52,12 +52,12 @@ impl<'t> Findings<'t> {
         self.add(Severity::Error, span, message.as_ref(), None);
     }
 
-    /// An error with what to write instead.
-    pub(crate) fn error_with(&mut self, span: &Span, message: impl AsRef<str>, instead: Option<String>) {
-        self.add(Severity::Error, span, message.as_ref(), instead);
+    /// Adds an error with a suggested replacement.
+    pub(crate) fn error_with(&mut self, span: &Span, message: impl AsRef<str>, suggestion: Option<String>) {
+        self.add(Severity::Error, span, message.as_ref(), suggestion);
     }
 
-    /// An error about a word, with the nearest of those that were valid.
+    /// Adds an error about an invalid name, suggesting the closest name in `valid`.
     pub(crate) fn error_near<'w>(
         &mut self,
         span: &Span,
@@ -65,7 +65,7 @@ impl<'t> Findings<'t> {
         given: &str,
         valid: impl IntoIterator<Item = &'w str>,
     ) {
-        // Looking for the nearest of many words is the one slow thing here, so it ends with the room.
+        // Fuzzy matching is the only expensive step here, so skip it once further errors are only counted.
         let near = if self.full() { None } else { nearest(given, valid).map(str::to_owned) };
         self.add(Severity::Error, span, message.as_ref(), near);
     }
@@ -74,9 +74,9 @@ impl<'t> Findings<'t> {
         self.add(Severity::Warning, span, message.as_ref(), None);
     }
 
-    /// A warning with what to write instead.
-    pub(crate) fn warning_with(&mut self, span: &Span, message: impl AsRef<str>, instead: Option<String>) {
-        self.add(Severity::Warning, span, message.as_ref(), instead);
+    /// Adds a warning with a suggested replacement.
+    pub(crate) fn warning_with(&mut self, span: &Span, message: impl AsRef<str>, suggestion: Option<String>) {
+        self.add(Severity::Warning, span, message.as_ref(), suggestion);
     }
 
     pub(crate) fn warning_near<'w>(
@@ -86,17 +86,17 @@ impl<'t> Findings<'t> {
         given: &str,
         valid: impl IntoIterator<Item = &'w str>,
     ) {
-        let room = self.warnings.list.len() < KEPT_MAX;
-        let near = if room { nearest(given, valid).map(str::to_owned) } else { None };
+        let has_room = self.warnings.list.len() < KEPT_MAX;
+        let near = if has_room { nearest(given, valid).map(str::to_owned) } else { None };
         self.add(Severity::Warning, span, message.as_ref(), near);
     }
 
-    /// Whether further errors are only counted.
+    /// Returns whether the error limit is reached, so that further errors are only counted.
     pub(crate) fn full(&self) -> bool {
         self.errors.list.len() >= KEPT_MAX
     }
 
-    /// How many errors were found so far, those included that are only counted.
+    /// Returns the number of errors so far, including those that were only counted.
     pub(crate) fn error_count(&self) -> usize {
         self.errors.list.len() + self.errors.more
     }
@@ -105,10 +105,10 @@ impl<'t> Findings<'t> {
         !self.errors.list.is_empty()
     }
 
-    /// Everything, in the order of the file; errors and warnings mixed.
+    /// Returns all errors and warnings, sorted by position.
     pub(crate) fn into_list(self) -> Vec<Diagnostic> {
         let mut all = [self.errors.closed("errors"), self.warnings.closed("warnings")].concat();
-        all.sort_by_key(|one| (one.line, one.column));
+        all.sort_by_key(|diagnostic| (diagnostic.line, diagnostic.column));
         all
     }
 
@@ -121,7 +121,7 @@ impl<'t> Findings<'t> {
             kept.more += 1;
             return;
         }
-        // Messages quote the file, some by way of other crates: here none can be forgotten.
+        // Messages quote the file, sometimes through other crates. Sanitizing here covers all of them.
         let message: String = message.chars().map(printable).collect();
         let suggestion = suggestion.map(|text| text.chars().map(printable).collect());
         let at = self.lines.position(span);
@@ -131,11 +131,11 @@ impl<'t> Findings<'t> {
 }
 
 impl Kept {
-    fn closed(mut self, what: &str) -> Vec<Diagnostic> {
+    fn closed(mut self, noun: &str) -> Vec<Diagnostic> {
         if self.more > 0
             && let Some(last) = self.list.last_mut()
         {
-            last.message = format!("{} (and {} more {what} that are not shown)", last.message, self.more);
+            last.message = format!("{} (and {} more {noun} not shown)", last.message, self.more);
         }
         self.list
     }

@@ -1,8 +1,8 @@
-//! Characters of a value that nobody sees: white space around it, and what has no width.
+//! Detects invisible characters in values: leading or trailing whitespace, and zero-width characters.
 //!
-//! They come along when text is copied from a web page or a chat, and no name, path or address has them.
+//! They are typically pasted from a web page or a chat, and are never part of a name, path or address.
 
-/// What has no width and no meaning in a name, path or address.
+/// Returns whether `c` is a zero-width character that has no meaning in a name, path or address.
 fn has_no_width(c: char) -> bool {
     matches!(
         c,
@@ -10,22 +10,22 @@ fn has_no_width(c: char) -> bool {
     )
 }
 
-/// What cannot begin or end a value. The two joiners have a meaning between letters only.
+/// Returns whether `c` is invalid at either end of a value. The two joiners are meaningful only between letters.
 fn is_blank(c: char) -> bool {
     c.is_whitespace() || has_no_width(c) || matches!(c, '\u{200c}' | '\u{200d}')
 }
 
-/// What TOML takes for neither a space nor a letter, and looks like a space or like nothing.
+/// Returns whether `c` looks like a space or is invisible, but is not whitespace in TOML.
 pub(crate) fn is_no_space(c: char) -> bool {
     is_blank(c) && !matches!(c, ' ' | '\t' | '\n' | '\r')
 }
 
-/// The text without what nobody sees.
+/// Returns `text` with its invisible characters removed.
 pub(crate) fn visible(text: &str) -> String {
     text.trim_matches(is_blank).chars().filter(|c| !has_no_width(*c)).collect()
 }
 
-/// Where a text has such a character, in words that follow the text: "ends with a space".
+/// Describes an invisible character in `text` as a verb phrase, such as "ends with a space".
 pub(crate) fn unseen(text: &str) -> Option<String> {
     if let Some(last) = text.chars().next_back().filter(|c| is_blank(*c)) {
         return Some(format!("ends with {}", name(last)));
@@ -33,10 +33,10 @@ pub(crate) fn unseen(text: &str) -> Option<String> {
     if let Some(first) = text.chars().next().filter(|c| is_blank(*c)) {
         return Some(format!("begins with {}", name(first)));
     }
-    text.chars().find(|c| has_no_width(*c)).map(|c| format!("has {} in it", name(c)))
+    text.chars().find(|c| has_no_width(*c)).map(|c| format!("contains {}", name(c)))
 }
 
-/// What a character that nobody sees is called.
+/// Returns the name of an invisible character for messages.
 pub(crate) fn name(c: char) -> String {
     match c {
         ' ' => "a space".to_owned(),
@@ -54,15 +54,15 @@ mod tests {
 
     #[test]
     fn what_nobody_sees_is_named_and_taken_away() {
-        for (text, told) in [
+        for (text, description) in [
             ("/srv/x ", "ends with a space"),
             ("\t/srv/x", "begins with a tab"),
             ("/srv/x\n", "ends with a line break"),
             ("/srv/x\u{a0}", "ends with a no-break space (U+00A0)"),
             ("\u{feff}/srv/x", "begins with an invisible character (U+FEFF)"),
-            ("/srv\u{200b}/x", "has an invisible character (U+200B) in it"),
+            ("/srv\u{200b}/x", "contains an invisible character (U+200B)"),
         ] {
-            assert_eq!(unseen(text).as_deref(), Some(told));
+            assert_eq!(unseen(text).as_deref(), Some(description));
             assert_eq!(visible(text), "/srv/x");
         }
         for plain in ["", "/srv/a b", "/srv/می\u{200c}خواهم"] {

@@ -1,21 +1,22 @@
-//! The declarative file: read with its places, checked as a whole, compared.
+//! Parses, validates and compares the cluster configuration.
 //!
-//! [`parse()`] turns the text of a `cluster.toml` into the desired state of the `model` crate, or
-//! into every problem it finds, each with line, column, the line itself, what was expected and
-//! the nearest valid word. [`check_against`] holds a good file against the cluster it meets,
-//! [`check_agents`] its resources against what their types say of themselves,
-//! [`diff()`] says what would change, [`types()`] is the list of built-in resource types and their
-//! parameters, and [`starting_file`] is what a new cluster exports.
+//! [`parse()`] converts the text of a `cluster.toml` into the desired state of the `model` crate, or returns
+//! all problems that it finds, each with its line, column, source line, the expected input and the closest
+//! valid name. [`check_against`] checks a valid file against the target cluster, and [`check_agents`] checks
+//! its resources against the metadata of their types. [`diff()`] reports what would change, [`types()`]
+//! lists the built-in resource types and their parameters, and [`default_configuration`] is the file that a
+//! new cluster exports.
 //!
-//! What it does not do: it reads no files (texts arrive as values), it applies nothing, and it
-//! never writes a declaration: what `export` prints is the text that was applied, byte for byte,
-//! because the comments in it are the administrator's.
+//! This crate reads no files (callers pass in the text), applies nothing, and never serializes the desired
+//! state back to TOML: `export` prints the applied text byte for byte, to preserve the administrator's
+//! comments.
 //!
-//! Its input comes over the network, so it is bounded: [`TEXT_BYTES_MAX`], [`GROUPS_MAX`],
-//! [`RESOURCES_MAX`], and nesting ([`too_deep`]; the TOML parser refuses more than 80 levels).
+//! The input arrives over the network, so it is limited by [`TEXT_BYTES_MAX`], [`GROUPS_MAX`],
+//! [`RESOURCES_MAX`] and a nesting check ([`find_excessive_nesting`]; the TOML parser itself rejects more
+//! than 80 levels).
 //!
-//! Read next: `read` for how a section is read, `check` for what must hold between sections,
-//! `diff` for the comparison.
+//! See `read` for the parsing of each section, `check` for the constraints between sections, and `diff` for
+//! the comparison.
 
 mod against;
 mod agent_names;

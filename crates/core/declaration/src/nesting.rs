@@ -1,19 +1,19 @@
-//! How deep a text is nested, before anything is called for each level of it.
+//! Checks the nesting depth of a text before the recursive TOML parser sees it.
 //!
-//! The TOML parser calls itself for every bracket that opens, and refuses more than 80 levels. After an
-//! error it goes on, to find further ones, and may then count a level as closed that it is still in; a
-//! text of some kilobytes made it use up its stack, which ends the whole process. Here the brackets are
-//! counted by its own lexer and by nobody's recovery: only a bracket of the same kind closes one.
+//! The parser recurses for every opening bracket and rejects more than 80 levels. During error recovery,
+//! however, it can count a level as closed while it is still inside it. A text of a few kilobytes could
+//! thus overflow the stack, which aborts the process. This module counts brackets with the parser's own
+//! lexer and without recovery: a bracket is closed only by one of the same kind.
 
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
-/// What is left open at the same time. Four times what the parser takes in a text without errors, so that
-/// a text with a bracket forgotten in many places still has each of them named; and a fifth of what fits
-/// on the stack of a thread.
+/// The maximum number of open brackets. It is well above the parser's limit for valid text, so that a file
+/// with many missing brackets still gets an error for each, and about a fifth of what fits on a thread's
+/// stack.
 const OPEN_MAX: usize = 400;
 
-/// Where a text is nested too deep to be read, if it is: the place of the bracket, in bytes.
+/// Returns the byte offset of the first bracket that exceeds the nesting limit, if there is one.
 #[must_use]
 pub fn too_deep(text: &str) -> Option<usize> {
     let mut open = Vec::new();

@@ -1,4 +1,4 @@
-//! Parses the declarative file into the desired state, or into all of its errors.
+//! Parses the cluster configuration into the desired state, or returns all of its errors.
 
 use crate::agents::PlacedRoles;
 use crate::check;
@@ -13,52 +13,52 @@ use model::{AbsolutePath, ClusterName, GroupName, NodeName, TypeName};
 use std::collections::BTreeSet;
 use toml::de::DeTable;
 
-/// The largest file, in bytes. A declaration of 4000 resources has about a tenth of it; what is
-/// larger is not a declaration, and the database keeps the text in memory on every node.
+/// The maximum file size in bytes. A configuration with 4000 resources takes about a tenth of this. The
+/// database keeps the text in memory on every node.
 pub const TEXT_BYTES_MAX: usize = 1 << 20;
 
-/// The most groups: over twice the planner's goal of 4000 resources, each in a group of its own.
+/// The maximum number of groups: more than twice the planner's target of 4000 resources, one per group.
 pub const GROUPS_MAX: usize = 10_000;
 
-/// The most resources, over all groups: five times the planner's goal.
+/// The maximum number of resources across all groups: five times the planner's target.
 pub const RESOURCES_MAX: usize = 20_000;
 
-/// The most nodes that are described: five times the largest cluster that the planner is measured with.
+/// The maximum number of `[[node]]` sections: five times the largest cluster in the planner's benchmarks.
 pub const NODES_MAX: usize = 1_000;
 
-/// The most types of plug-ins. A vendor's library has a handful.
+/// The maximum number of plug-in types. A vendor's library typically provides only a few.
 pub const TYPES_MAX: usize = 1_000;
 
-/// The most libraries of plug-ins. Each is a process on every node, of some megabytes.
+/// The maximum number of plug-in libraries. Each needs a process of several megabytes on every node.
 pub const LIBRARIES_MAX: usize = 64;
 
-/// A file up to this size has all its syntax errors listed, a larger one only the first: garbage
-/// yields an error per byte, at some hundred bytes of memory each.
+/// The largest file for which all syntax errors are listed; for a larger one, only the first is. Garbage can
+/// produce one error per byte, and each error takes several hundred bytes of memory.
 const ALL_SYNTAX_ERRORS_BYTES_MAX: usize = 64 << 10;
 
-/// A file without errors.
+/// A configuration that was parsed without errors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parsed {
-    /// The cluster it is meant for.
+    /// The name of the target cluster.
     pub cluster: ClusterName,
-    /// What it means.
+    /// The desired state.
     pub spec: ClusterSpec,
-    /// What is doubtful in it but allowed.
+    /// The warnings.
     pub warnings: Vec<Diagnostic>,
     pub(crate) text: String,
     pub(crate) cluster_at: Span,
-    /// Every node that it names, in the order of the file.
+    /// Every reference to a node, in file order.
     pub(crate) mentions: Vec<At<NodeName>>,
-    /// Every resource whose parameters only its type knows.
+    /// Every resource whose parameters can be validated only with the metadata of its type.
     pub(crate) agents: Vec<PlacedAgent>,
     /// Every group that has primaries.
     pub(crate) roles: Vec<PlacedRoles>,
-    /// Every type of a plug-in, registered with its library.
+    /// Every plug-in type with its library path.
     pub(crate) types: Vec<(At<TypeName>, AbsolutePath)>,
 }
 
 impl Parsed {
-    /// Every node that it names anywhere, once each, in the order of the file.
+    /// Returns the distinct nodes that the file refers to, in file order.
     #[must_use]
     pub fn nodes(&self) -> Vec<&NodeName> {
         let mut seen = BTreeSet::new();
@@ -66,21 +66,21 @@ impl Parsed {
     }
 }
 
-/// Reads a declaration.
+/// Parses and validates a cluster configuration.
 ///
 /// # Errors
-/// Everything that is wrong with the text, in its order, warnings included; never empty. Syntax
-/// errors come alone, since behind one every other remark would be a guess.
+/// Returns all errors and warnings in file order; the list is never empty. If there are syntax errors, only
+/// those are returned, because any further diagnostics would be unreliable.
 pub fn parse(text: &str) -> Result<Parsed, Vec<Diagnostic>> {
     if text.len() > TEXT_BYTES_MAX {
         let mut findings = Findings::new("");
         let size = text.len();
-        findings.error(&(0..0), format!("the file has {size} bytes; at most {TEXT_BYTES_MAX} are accepted"));
+        findings.error(&(0..0), format!("the file has {size} bytes; the maximum is {TEXT_BYTES_MAX}"));
         return Err(findings.into_list());
     }
     let mut findings = Findings::new(text);
     if let Some(at) = too_deep(text) {
-        findings.error(&(at..at + 1), "not valid TOML: too many brackets are open here");
+        findings.error(&(at..at + 1), "invalid TOML: brackets are nested too deeply");
         return Err(findings.into_list());
     }
     let Some(mut table) = syntax(text, &mut findings) else { return Err(findings.into_list()) };
@@ -101,36 +101,36 @@ fn syntax<'t>(text: &'t str, findings: &mut Findings<'t>) -> Option<DeTable<'t>>
     } else {
         vec![first]
     };
-    let mut told = BTreeSet::new();
+    let mut reported_lines = BTreeSet::new();
     for error in errors {
         let span = error.span().unwrap_or(0..0);
-        // What follows an error on its line is mostly its consequence.
-        if !told.insert(findings.line(&span)) {
+        // Further errors on the same line are usually caused by the first one.
+        if !reported_lines.insert(findings.line(&span)) {
             continue;
         }
-        // Looking for the cause reads the text, so it ends with the room.
+        // Finding the cause rescans the text, so skip it once further errors are only counted.
         let cause = if findings.full() { None } else { cause(text, &span, error.message()) };
         match cause {
             Some(Cause { span: at, message, instead }) => {
                 let line = findings.line(&at);
-                if line == findings.line(&span) || told.insert(line) {
+                if line == findings.line(&span) || reported_lines.insert(line) {
                     findings.error_with(&at, message, instead);
                 }
             }
-            None => findings.error(&span, format!("not valid TOML: {}", error.message())),
+            None => findings.error(&span, format!("invalid TOML: {}", error.message())),
         }
     }
     None
 }
 
-/// `None` only where an error was found.
+/// Reads and checks all sections. Returns `None` only if an error was reported.
 fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Option<Parsed> {
     let root = Section::new(table, 0..0, "the file".to_owned());
     root.only_keys(&["cluster", "node", "type", "group", "defaults", "notify", "check"], findings);
     let cluster = read::cluster(&root, findings);
     let nodes = read::nodes(&root, findings);
     let types = read::types(&root, findings);
-    let registered = types.iter().filter_map(|one| Some(&one.name.as_ref()?.value)).collect();
+    let registered = types.iter().filter_map(|plugin| Some(&plugin.name.as_ref()?.value)).collect();
     let groups = read::groups(&root, &registered, findings);
     let apart = check::groups(&groups, &nodes, findings);
     check::nodes(&nodes, findings);
@@ -171,7 +171,7 @@ fn document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -> Opt
     })
 }
 
-/// The groups, of which each of these pairs avoids each other.
+/// Adds mutual anti-affinity between the groups of each pair.
 fn kept_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<GroupSpec> {
     for (one, other) in pairs.iter().flat_map(|(one, other)| [(*one, *other), (*other, *one)]) {
         let name = groups[other].name.clone();
@@ -182,7 +182,7 @@ fn kept_apart(mut groups: Vec<GroupSpec>, pairs: &[(usize, usize)]) -> Vec<Group
     groups
 }
 
-/// Every node that the file names, in its order.
+/// Returns every reference to a node, in file order.
 fn mentions(nodes: &[PlacedNode], groups: &[PlacedGroup]) -> Vec<At<NodeName>> {
     let named = groups
         .iter()
@@ -192,12 +192,12 @@ fn mentions(nodes: &[PlacedNode], groups: &[PlacedGroup]) -> Vec<At<NodeName>> {
     mentions
 }
 
-fn names(placed: &[At<GroupName>]) -> Vec<GroupName> {
-    placed.iter().map(|name| name.value.clone()).collect()
+fn names(located: &[At<GroupName>]) -> Vec<GroupName> {
+    located.iter().map(|name| name.value.clone()).collect()
 }
 
-fn placed(one: PlacedType) -> Option<(At<TypeName>, AbsolutePath)> {
-    Some((one.name?, one.library?.value))
+fn placed(plugin: PlacedType) -> Option<(At<TypeName>, AbsolutePath)> {
+    Some((plugin.name?, plugin.library?.value))
 }
 
 fn type_spec((name, library): &(At<TypeName>, AbsolutePath)) -> TypeSpec {

@@ -1,24 +1,24 @@
-//! Places in the text.
+//! Locations in the text, and their conversion to lines and columns.
 
 use std::ops::Range;
 
-/// From one byte of the text to before another.
+/// A half-open range of byte offsets in the text.
 pub(crate) type Span = Range<usize>;
 
-/// A value with the place it came from.
+/// A value with its span in the text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct At<T> {
     pub(crate) value: T,
     pub(crate) span: Span,
 }
 
-/// Where the lines of a text begin, to turn bytes into lines and columns.
+/// An index of line start offsets, for converting byte offsets to lines and columns.
 pub(crate) struct Lines<'t> {
     text: &'t str,
     starts: Vec<usize>,
 }
 
-/// A place as people count: lines and characters, from 1.
+/// A location as a line and a character column, both starting at 1.
 pub(crate) struct Position {
     pub(crate) line: u32,
     pub(crate) column: u32,
@@ -26,13 +26,13 @@ pub(crate) struct Position {
     pub(crate) source_line: String,
 }
 
-/// The most characters of a line that are shown. Lines of lists get long; a megabyte in one
-/// line is nobody's message.
+/// The maximum number of characters shown from a source line. Lines with lists can be long, but a diagnostic
+/// must not quote a megabyte.
 const LINE_CHARS_MAX: usize = 500;
 
 impl<'t> Lines<'t> {
     pub(crate) fn new(text: &'t str) -> Self {
-        // A byte order mark is no column of the first line.
+        // A byte order mark does not count as a column of the first line.
         let first = text.len() - text.trim_start_matches('\u{feff}').len();
         let starts = std::iter::once(first).chain(text.match_indices('\n').map(|(at, _)| at + 1));
         Self { starts: starts.collect(), text }
@@ -46,7 +46,7 @@ impl<'t> Lines<'t> {
         self.text.as_bytes().get(byte) == Some(&b'[')
     }
 
-    /// The line that begins with a key, or the key alone where other things stand before it.
+    /// Returns the rest of the line if the key begins it, and otherwise only the key.
     pub(crate) fn statement(&self, key: &Span) -> &'t str {
         let start = self.starts[self.line(key.start) - 1].min(key.start);
         let is_first = self.text.get(start..key.start).is_some_and(|before| before.trim().is_empty());
@@ -75,7 +75,7 @@ impl<'t> Lines<'t> {
     }
 }
 
-/// A character that is safe to print, one for one, so that a caret below still points at the right place.
+/// Replaces a character that is unsafe to print with exactly one safe character, so that carets stay aligned.
 pub(crate) fn printable(c: char) -> char {
     match c {
         '\t' => ' ',
@@ -87,7 +87,7 @@ pub(crate) fn printable(c: char) -> char {
     }
 }
 
-/// A text of the file, to be quoted in a message: cut to 80 characters.
+/// Truncates text from the file to 80 characters for use in a message.
 pub(crate) fn quoted(text: &str) -> String {
     let mut out: String = text.chars().take(80).collect();
     if text.chars().nth(80).is_some() {

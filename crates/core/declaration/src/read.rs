@@ -1,7 +1,7 @@
-//! Reading the sections of the file, each key as its type.
+//! Reads the sections of the file and converts each key to its type.
 //!
-//! A reader reports every problem that it can see by itself and goes on with what is left. What
-//! holds between sections is for [`crate::check`], which is why places are kept beside values.
+//! Each reader reports all problems within its section and continues with the valid parts. Constraints
+//! between sections are left to [`crate::check`], which is why values keep their spans.
 
 mod care;
 mod clones;

@@ -1,12 +1,12 @@
-//! Spans of time as people write them: `5min`, `5 minutes`, `1h 30m`.
+//! Normalizes durations such as `5min`, `5 minutes` and `1h 30m`.
 //!
-//! The database and the monitors know one notation, which is that of `parse_duration`. What is written
-//! otherwise and leaves no doubt is turned into it here.
+//! The database and the resource monitors accept only the notation of `parse_duration`. This module converts
+//! other unambiguous notations to it.
 
 use crate::value::Ms;
 use model::desired::parse_duration;
 
-/// The span in the one notation; nothing if the text is none. A text in that notation stays as it is.
+/// Returns a duration in canonical notation, or `None` if it is invalid. Canonical input is returned unchanged.
 pub(crate) fn duration_text(text: &str) -> Option<String> {
     if parse_duration(text).is_some() {
         return Some(text.to_owned());
@@ -21,7 +21,7 @@ pub(crate) fn duration_text(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| Ms(sum_ms).to_string())
 }
 
-/// The first number with its unit, in milliseconds, and what follows.
+/// Parses the leading number and unit. Returns the value in milliseconds and the remaining text.
 fn first_part(text: &str) -> Option<(u64, &str)> {
     let digits = text.find(|c: char| !c.is_ascii_digit())?;
     let (number, rest) = text.split_at(digits);
@@ -36,12 +36,12 @@ fn first_part(text: &str) -> Option<(u64, &str)> {
         _ => return None,
     };
     let next = rest.trim_start_matches(' ');
-    // A space at the end is told as one.
+    // Keep trailing spaces, so that the value is rejected and the space is reported.
     let next = if next.is_empty() { rest } else { next };
     Some((number.parse::<u64>().ok()?.checked_mul(unit_ms)?, next))
 }
 
-/// A limit such as `3 in 15 minutes`, or `assume_below 10 sec`, with its span in the one notation.
+/// Normalizes the duration in a value such as `3 in 15 minutes` or `assume_below 10 sec`.
 pub(crate) fn with_duration_text(text: &str) -> String {
     let parts = text.split_once(" in ").map(|parts| (" in ", parts));
     let parts = parts.or_else(|| text.split_once("assume_below ").map(|parts| ("assume_below ", parts)));
@@ -69,9 +69,9 @@ mod tests {
         ] {
             assert_eq!(duration_text(text).as_deref(), Some(read), "{text}");
         }
-        for none in ["", "5", "min", "5 M", "5 months", "1.5h", "5min ", " 5min", "5,min", "99999999999999d"]
+        for invalid in ["", "5", "min", "5 M", "5 months", "1.5h", "5min ", " 5min", "5,min", "99999999999999d"]
         {
-            assert_eq!(duration_text(none), None, "{none}");
+            assert_eq!(duration_text(invalid), None, "{invalid}");
         }
         assert_eq!(with_duration_text("3 in 15 minutes"), "3 in 15m");
         assert_eq!(with_duration_text("assume_below 10 sec"), "assume_below 10s");

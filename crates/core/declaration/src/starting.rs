@@ -1,25 +1,25 @@
-//! The declarative file of a new cluster, which it exports until another one is applied.
+//! The default configuration, which a new cluster exports until one is applied.
 
 use model::ClusterName;
 
-/// The declaration of a cluster that has just been formed: the default of everything, and the way on.
+/// Returns the configuration of a new cluster: all defaults, with comments that explain the next steps.
 #[must_use]
 pub fn starting_file(cluster: &ClusterName) -> String {
     format!(
-        r#"# What cluster `{cluster}` shall be. To change it:
+        r#"# Configuration of cluster `{cluster}`. To change it:
 #
-#   steadfast export > cluster.toml           # then edit the copy
-#   steadfast apply -f cluster.toml --dry-run # shows what would change
-#   steadfast apply -f cluster.toml           # changes it, all or nothing
+#   steadfast export > cluster.toml           # then edit the file
+#   steadfast apply -f cluster.toml --dry-run # preview the changes
+#   steadfast apply -f cluster.toml           # apply them atomically
 #
-# What the file omits is removed. Comments are kept.
+# Anything that the file omits is removed from the cluster. Comments are preserved.
 
 [cluster]
 name = "{cluster}"
-profile = "default"      # or "fast" (quiet machines and networks), "patient" (guests that are paused)
+profile = "default"      # or "fast" (lightly loaded hosts and networks), "patient" (guests that get paused)
 stall_policy = "strict"  # or "assume_below 10s"; `assume_pause_below = "1s"` for virtual machines
 
-# A group is what moves as one. Remove the `# ` to have this one:
+# A group is a set of resources that move together. To use this example, remove the leading `# `:
 #
 # [[group]]
 # name = "web"

@@ -1,7 +1,7 @@
-//! Names the cause of a syntax error.
+//! Diagnoses the likely cause of a TOML syntax error.
 //!
-//! The TOML parser says what it expected. What somebody did is mostly something else: quotation marks of a
-//! word processor, none at all, a comma at the end. The line with the error tells.
+//! The parser reports only what it expected. The actual mistake is usually more specific: typographic quotes,
+//! missing quotes, or a trailing comma. This module identifies it from the line that has the error.
 
 use crate::invisible::{self, is_no_space};
 use crate::place::{Span, quoted};
@@ -9,14 +9,14 @@ use toml::de::{DeTable, DeValue};
 use toml_parser::Source;
 use toml_parser::lexer::{Token, TokenKind};
 
-/// What is wrong, where, and what to write instead of that place.
+/// A diagnosed syntax error: its span, a message, and replacement text for the span.
 pub(crate) struct Cause {
     pub(crate) span: Span,
     pub(crate) message: String,
     pub(crate) instead: Option<String>,
 }
 
-/// Keys that are `true` or `false` in every section that has them.
+/// Keys that are booleans in every section that has them.
 const FLAGS: [&str; 9] = [
     "maintenance",
     "unmanaged",
@@ -29,10 +29,10 @@ const FLAGS: [&str; 9] = [
     "check",
 ];
 
-/// A longer line was written by a program, and would take long to look through.
+/// Longer lines are not diagnosed: they are machine-generated and would be slow to analyze.
 const LINE_BYTES_MAX: usize = 4_096;
 
-/// The cause of an error at this place, as far as it can be told.
+/// Returns the likely cause of the error at `span`, if it can be determined.
 pub(crate) fn cause(text: &str, span: &Span, message: &str) -> Option<Cause> {
     let line = Line::around(text, span.start);
     if line.text.len() > LINE_BYTES_MAX {
@@ -49,7 +49,7 @@ pub(crate) fn cause(text: &str, span: &Span, message: &str) -> Option<Cause> {
         .or_else(|| line.without_equals())
 }
 
-/// A line of the text, without its end.
+/// A line of the text, without its line ending.
 struct Line<'t> {
     start: usize,
     text: &'t str,
@@ -69,17 +69,17 @@ impl<'t> Line<'t> {
         &self.text[token.span().start()..token.span().end()]
     }
 
-    /// A cause at a part of the line. What is offered instead is dropped if the line is not valid with it.
-    fn at(&self, span: Span, message: impl Into<String>, instead: Option<String>) -> Cause {
-        let is_valid = |instead: &String| {
-            DeTable::parse(&format!("{}{instead}{}", &self.text[..span.start], &self.text[span.end..]))
+    /// Creates a diagnosis for a span within the line. The suggestion is dropped unless it makes the line valid.
+    fn at(&self, span: Span, message: impl Into<String>, suggestion: Option<String>) -> Cause {
+        let is_valid = |suggestion: &String| {
+            DeTable::parse(&format!("{}{suggestion}{}", &self.text[..span.start], &self.text[span.end..]))
                 .is_ok()
         };
-        let instead = instead.filter(|instead| instead.len() <= 300).filter(is_valid);
-        Cause { span: self.start + span.start..self.start + span.end, message: message.into(), instead }
+        let suggestion = suggestion.filter(|suggestion| suggestion.len() <= 300).filter(is_valid);
+        Cause { span: self.start + span.start..self.start + span.end, message: message.into(), instead: suggestion }
     }
 
-    /// From behind the first `=` to the end or a comment, without spaces around.
+    /// Returns the span from the first `=` to the comment or the end of the line, without surrounding spaces.
     fn value_span(&self) -> Option<Span> {
         let equals = self.tokens.iter().position(|token| token.kind() == TokenKind::Equals)?;
         let rest = &self.tokens[equals + 1..];
@@ -91,7 +91,7 @@ impl<'t> Line<'t> {
         Some(start..start.max(end - (self.text[..end].len() - self.text[..end].trim_end().len())))
     }
 
-    /// The name before the first `=`.
+    /// Returns the key: the text before the first `=`.
     fn key(&self) -> &'t str {
         self.text.split('=').next().unwrap_or_default().trim()
     }
@@ -99,7 +99,7 @@ impl<'t> Line<'t> {
     fn quotation_marks(&self) -> Option<Cause> {
         let wrong = |token: &&Token| match token.kind() {
             TokenKind::Atom => self.token(token).contains(is_typographic),
-            // It begins as it should, and ends with another.
+            // The string opens with a plain quote but closes with a typographic one.
             TokenKind::BasicString | TokenKind::LiteralString => {
                 !is_closed(self.token(token)) && self.token(token).contains(is_typographic)
             }
@@ -107,7 +107,7 @@ impl<'t> Line<'t> {
         };
         let token = self.tokens.iter().find(wrong)?;
         let mark = self.token(token).chars().find(|c| is_typographic(*c))?;
-        let message = format!("`{mark}` is no quotation mark of this file: expected the plain `\"`");
+        let message = format!("`{mark}` is not a valid quotation mark: use a plain `\"`");
         let Some(span) = self.value_span() else {
             return Some(self.at(token.span().start()..token.span().end(), message, None));
         };
@@ -124,7 +124,7 @@ impl<'t> Line<'t> {
         });
         let (at, c) = found.into_iter().find(|(_, c)| is_no_space(*c))?;
         let message = format!(
-            "{} stands here, which is no space to this file: delete it, or replace it by an ordinary space",
+            "{} is not valid whitespace in TOML: delete it or replace it with an ordinary space",
             invisible::name(c)
         );
         let span = at..at + c.len_utf8();
@@ -135,10 +135,10 @@ impl<'t> Line<'t> {
         let indent = self.text.len() - self.text.trim_start().len();
         let marks = ["//", ";", "--", "/*"];
         let mark = marks.into_iter().find(|mark| self.text.trim_start().starts_with(mark))?;
-        Some(self.at(indent..indent + mark.len(), "a comment begins with `#`", Some("#".to_owned())))
+        Some(self.at(indent..indent + mark.len(), "comments must begin with `#`", Some("#".to_owned())))
     }
 
-    /// A section's header with brackets that do not match.
+    /// Detects a section header with mismatched brackets.
     fn header(&self) -> Option<Cause> {
         let header = self.text.split('#').next().unwrap_or_default().trim();
         let name = header.trim_matches(|c| matches!(c, '[' | ']' | ' '));
@@ -152,7 +152,7 @@ impl<'t> Line<'t> {
         let repeated = matches!(name, "node" | "type" | "group" | "group.rule" | "group.resource");
         let whole = if repeated { format!("[[{name}]]") } else { format!("[{name}]") };
         let start = self.text.find(header)?;
-        let message = format!("the brackets of this header do not match: expected `{whole}`");
+        let message = format!("mismatched brackets in section header: expected `{whole}`");
         (header != whole).then(|| self.at(start..start + header.len(), message, Some(whole)))
     }
 
@@ -165,29 +165,29 @@ impl<'t> Line<'t> {
         }
         let without_end = value.trim_end_matches([',', ';', ' ']);
         if without_end != value && is_value(without_end) {
-            let message = "a line ends with its value, without a comma or semicolon";
+            let message = "a value must not be followed by a comma or semicolon";
             return Some(self.at(span, message, Some(without_end.to_owned())));
         }
         let first = value.chars().next()?;
         if matches!(first, '"' | '\'') && !is_closed(value) {
             let text = value.trim_matches(['"', '\'']);
-            let message = format!("the value of `{key}` begins with `{first}` and does not end with it");
+            let message = format!("the value of `{key}` is missing its closing `{first}`");
             return Some(self.at(span, message, Some(format!("{first}{text}{first}"))));
         }
         if first == '"' && message.contains("escape") {
-            let message = "between double quotation marks a `\\` begins an escape: expected single ones";
+            let message = "a `\\` in double quotes begins an escape sequence: use single quotes";
             let text = value.trim_matches('"');
             return Some(self.at(span, message, Some(format!("'{text}'"))));
         }
         let quoted_value = self.with_quotes(&(span.start..span.start + without_end.len()))?;
         let message = match quoted_value.as_str() {
-            "true" | "false" => format!("`{key}` is `true` or `false`, in small letters"),
-            _ => "a text stands in quotation marks".to_owned(),
+            "true" | "false" => format!("`{key}` must be `true` or `false`, in lower case"),
+            _ => "strings must be quoted".to_owned(),
         };
         Some(self.at(span, message, Some(quoted_value)))
     }
 
-    /// The value with quotation marks around every text that has none; nothing if there is no such text.
+    /// Returns the value with every bare string quoted, or `None` if it has no bare strings.
     fn with_quotes(&self, span: &Span) -> Option<String> {
         let mut whole = String::new();
         let mut bare = String::new();
@@ -204,7 +204,7 @@ impl<'t> Line<'t> {
                     | TokenKind::RightCurlyBracket
             );
             if separates {
-                // Before a `=` stands a key.
+                // The text before `=` is a key.
                 let is_key = token.kind() == TokenKind::Equals;
                 found |= self.push_quoted(&mut whole, &bare, is_key);
                 bare.clear();
@@ -217,7 +217,7 @@ impl<'t> Line<'t> {
         found.then_some(whole)
     }
 
-    /// Appends a piece of a value, in quotation marks if it needs them; whether it did.
+    /// Appends part of a value, correcting it if it is a bare string. Returns whether it was corrected.
     fn push_quoted(&self, whole: &mut String, piece: &str, is_key: bool) -> bool {
         let text = piece.trim().trim_end_matches(';');
         if is_key || text.is_empty() || is_value(text) || text.contains(['"', '\\']) {
@@ -237,7 +237,7 @@ impl<'t> Line<'t> {
         true
     }
 
-    /// `key: value` and `key value`.
+    /// Detects `key: value` and `key value`.
     fn without_equals(&self) -> Option<Cause> {
         let line = self.text.trim();
         if self.tokens.iter().any(|token| token.kind() == TokenKind::Equals) {
@@ -251,7 +251,7 @@ impl<'t> Line<'t> {
         }
         let value = if is_value(value) { value.to_owned() } else { format!("\"{value}\"") };
         let start = self.text.find(line)?;
-        let message = "a key and its value are joined by `=`";
+        let message = "expected `=` between the key and its value";
         Some(self.at(start..start + line.len(), message, Some(format!("{key} = {value}"))))
     }
 }
@@ -260,7 +260,7 @@ fn is_typographic(c: char) -> bool {
     matches!(c, '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{b4}' | '`' | '\u{2032}' | '\u{2033}')
 }
 
-/// Whether a text that begins with a quotation mark ends with the same.
+/// Returns whether a string ends with the same quotation mark that it begins with.
 fn is_closed(text: &str) -> bool {
     text.len() > 1 && text.chars().next() == text.chars().next_back()
 }
@@ -269,8 +269,8 @@ fn is_value(text: &str) -> bool {
     DeValue::parse(text).is_ok()
 }
 
-/// Something that is there twice: a key, a header, or the table that `[[group.resource]]` makes of `group`
-/// if it comes first.
+/// Diagnoses a "duplicate key" error: a repeated key or header, or a `[[group.resource]]` before the first
+/// `[[group]]`, which implicitly defines `group` as a table.
 fn duplicate(text: &str, line: &Line<'_>) -> Option<Cause> {
     let header = header_name(line.text);
     let mut before = 0;
@@ -284,13 +284,13 @@ fn duplicate(text: &str, line: &Line<'_>) -> Option<Cause> {
                 let indent = other.len() - other.trim_start().len();
                 let span = start + indent..start + indent + other.trim().len();
                 let message = format!(
-                    "`{}` stands above the first `[[{name}]]`, and belongs to one: write it below its `[[{name}]]`",
+                    "`{}` appears before the first `[[{name}]]`: move it below the `[[{name}]]` that it belongs to",
                     quoted(other.trim())
                 );
                 return Some(Cause { span, message, instead: None });
             }
             (Some(name), Some(earlier)) if name == earlier => first = first.or(Some(at + 1)),
-            // Only the keys below the last header are of this section.
+            // Only the keys after the last header belong to this section.
             (None, Some(_)) => first = None,
             (None, None) if key_name(other) == key_name(line.text) => first = first.or(Some(at + 1)),
             _ => {}
@@ -298,14 +298,14 @@ fn duplicate(text: &str, line: &Line<'_>) -> Option<Cause> {
         number = at + 1;
     }
     let first = first.filter(|first| *first <= number)?;
-    let what = header.map_or(key_name(line.text), |_| line.text.trim());
-    let place = line.text.find(what)?;
-    let rule = if header.is_some() { "" } else { " in this section" };
-    let message = format!("`{}` is there twice{rule}: the first is on line {first}", quoted(what));
-    Some(line.at(place..place + what.len(), message, None))
+    let name = header.map_or(key_name(line.text), |_| line.text.trim());
+    let offset = line.text.find(name)?;
+    let scope = if header.is_some() { "" } else { " in this section" };
+    let message = format!("duplicate `{}`{scope}; first defined on line {first}", quoted(name));
+    Some(line.at(offset..offset + name.len(), message, None))
 }
 
-/// The name in a section's header.
+/// Returns the name in a section header.
 fn header_name(line: &str) -> Option<&str> {
     let name = line.trim().strip_prefix('[')?.trim_start_matches('[');
     name.split(']').next().map(str::trim)

@@ -1,7 +1,7 @@
-//! The built-in resource types and their parameters, as data: the reader checks by it, and
-//! `steadfast type list` prints it.
+//! Tables of the built-in resource types and their parameters. The parser validates against them, and
+//! `steadfast type list` prints them.
 //!
-//! The tables say what a file may hold. What a type does with it is its monitor's.
+//! The tables define only what the file may contain. The behavior of each type is in the resource monitor.
 
 mod builtin;
 mod kind;
@@ -16,22 +16,22 @@ use serde::Serialize;
 /// A built-in resource type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct ResourceType {
-    /// Its word in the file.
+    /// The type name used in the file.
     pub name: &'static str,
-    /// What a resource of it is, in a sentence.
+    /// A one-sentence description.
     pub summary: &'static str,
-    /// Its parameters, required ones first.
+    /// The parameters, required ones first.
     pub parameters: &'static [Parameter],
-    /// Parameters of which a resource has exactly one; empty where there is no such choice.
+    /// Parameters of which exactly one must be set; empty if there is no such constraint.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     pub exactly_one: &'static [&'static str],
 }
 
 impl ResourceType {
-    /// How a resource of it is kept to one node where the file does not say.
+    /// Returns the default value of `exclusive` for resources of this type.
     #[must_use]
     pub fn default_exclusive(&self) -> Exclusive {
-        // The words of the tables are type names (a test holds it); what is none is guarded most.
+        // A test ensures that all names in the tables are valid. The fallback is the strictest mode.
         TypeName::new(self.name).map_or(Exclusive::Process, |name| Exclusive::default_for(&name))
     }
 }
@@ -39,26 +39,26 @@ impl ResourceType {
 /// A parameter of a built-in type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Parameter {
-    /// Its key in the file.
+    /// The key in the file.
     pub name: &'static str,
-    /// What its value is.
+    /// The type of the value.
     pub kind: Kind,
-    /// Whether a resource must have it.
+    /// Whether the parameter is required.
     pub required: bool,
-    /// What holds where it is left out, in the file's notation or in words.
+    /// The default, either as a value in the file's notation or as a description.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default: Option<&'static str>,
-    /// What it means, in a sentence.
+    /// A one-sentence description.
     pub description: &'static str,
 }
 
-/// Every built-in type, by name.
+/// Returns all built-in types, sorted by name.
 #[must_use]
 pub fn types() -> &'static [ResourceType] {
     builtin::TYPES
 }
 
-/// The built-in type of this name.
+/// Returns the built-in type with this name.
 #[must_use]
 pub fn resource_type(name: &str) -> Option<&'static ResourceType> {
     types().iter().find(|known| known.name == name)
@@ -75,13 +75,13 @@ mod tests {
         for kind in types() {
             assert!(TypeName::new(kind.name).is_ok(), "{}", kind.name);
             assert!(kind.summary.ends_with('.'), "{}", kind.name);
-            for one in kind.exactly_one {
-                assert!(kind.parameters.iter().any(|parameter| parameter.name == *one), "{one}");
+            for name in kind.exactly_one {
+                assert!(kind.parameters.iter().any(|parameter| parameter.name == *name), "{name}");
             }
             for parameter in kind.parameters {
                 let which = format!("{}.{}", kind.name, parameter.name);
                 assert!(parameter.description.ends_with('.'), "{which}");
-                assert!(!parameter.required || parameter.default.is_none(), "{which}: no default is used");
+                assert!(!parameter.required || parameter.default.is_none(), "{which}: required, but has a default");
                 let common = crate::read::common_keys().any(|key| key == parameter.name);
                 assert!(!common, "{which}: every resource has a key of this name");
             }

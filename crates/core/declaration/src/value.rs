@@ -1,25 +1,25 @@
-//! Values of the file: their numbers, their times, and how messages call them.
+//! Helpers for TOML values: integer conversion, type names for messages, and duration formatting.
 
 use std::fmt;
 use toml::Spanned;
 use toml::de::{DeInteger, DeValue};
 
-/// A value of the file, with its place.
+/// A TOML value with its span.
 pub(crate) type Node<'a> = Spanned<DeValue<'a>>;
 
-/// A number of the file, if it has at most 64 bits.
+/// Converts a TOML integer, if it fits in an `i64`.
 pub(crate) fn whole_number(number: &DeInteger<'_>) -> Option<i64> {
     i64::from_str_radix(number.as_str(), number.radix()).ok()
 }
 
-/// What a value is, in words.
+/// Describes the type of a value for messages.
 pub(crate) fn kind_of(value: &DeValue<'_>) -> &'static str {
     match value {
-        DeValue::String(text) if text.contains('\0') => "a text with a NUL character",
-        DeValue::String(_) => "a text",
-        DeValue::Integer(number) if whole_number(number).is_none() => "a number beyond 64 bits",
+        DeValue::String(text) if text.contains('\0') => "a string with a NUL character",
+        DeValue::String(_) => "a string",
+        DeValue::Integer(number) if whole_number(number).is_none() => "a number that exceeds 64 bits",
         DeValue::Integer(_) => "a number",
-        DeValue::Float(_) => "a number with a fraction",
+        DeValue::Float(_) => "a floating-point number",
         DeValue::Boolean(true) => "`true`",
         DeValue::Boolean(false) => "`false`",
         DeValue::Datetime(_) => "a date or time",
@@ -29,7 +29,7 @@ pub(crate) fn kind_of(value: &DeValue<'_>) -> &'static str {
     }
 }
 
-/// A bare value as it would look in quotes.
+/// Formats a scalar that is not a string as a quoted string.
 pub(crate) fn in_quotes(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::Integer(number) => Some(format!("\"{number}\"")),
@@ -40,7 +40,7 @@ pub(crate) fn in_quotes(value: &DeValue<'_>) -> Option<String> {
     }
 }
 
-/// Milliseconds in the notation of the file: in the largest unit of which they are a whole number.
+/// Formats milliseconds in the file's notation, using the largest unit that divides them evenly.
 pub(crate) struct Ms(pub(crate) u64);
 
 impl fmt::Display for Ms {

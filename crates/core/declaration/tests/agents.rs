@@ -1,4 +1,4 @@
-//! Parameters of agents: checked by what the agents say, with their places.
+//! Validation of agent and plug-in parameters against their metadata, including error locations.
 
 use declaration::{Severity, TypeDescriptions, check_agents, check_agents_unasked, parse};
 use resource_api::{Kind, Parameter, TypeDescription, Verb};
@@ -54,40 +54,40 @@ fn said() -> TypeDescriptions {
 #[test]
 fn what_an_agent_does_not_take_is_an_error_at_its_place_with_the_nearest() {
     let found = check_agents(&parse(FILE).unwrap(), &said());
-    let shown: Vec<_> = found
+    let actual: Vec<_> = found
         .iter()
-        .map(|one| (one.line, one.column, one.message.as_str(), one.suggestion.as_deref()))
+        .map(|finding| (finding.line, finding.column, finding.message.as_str(), finding.suggestion.as_deref()))
         .collect();
     let expected = [
         (
             10,
             1,
-            "unknown parameter `cidr_netmsk` of resource `vip`, which is of type `ocf:heartbeat:IPaddr2`",
+            "unknown parameter `cidr_netmsk` in resource `vip` (type `ocf:heartbeat:IPaddr2`)",
             Some("cidr_netmask"),
         ),
         (11, 13, "`arp_count` of resource `vip` must be a whole number, not `many`", None),
     ];
-    assert_eq!(shown, expected);
-    assert!(found.iter().all(|one| one.severity == Severity::Error));
+    assert_eq!(actual, expected);
+    assert!(found.iter().all(|finding| finding.severity == Severity::Error));
 }
 
 #[test]
 fn what_an_agent_lacks_is_told_at_its_type() {
     let found = check_agents(&parse(&FILE.replace("ip = \"10", "arp_count2 = \"10")).unwrap(), &said());
-    let missing = found.iter().find(|one| one.message.contains("lacks")).unwrap();
+    let missing = found.iter().find(|finding| finding.message.contains("is missing")).unwrap();
     assert_eq!((missing.line, missing.column), (7, 8));
-    assert!(missing.message.ends_with("lacks the parameter `ip`"), "{}", missing.message);
+    assert!(missing.message.ends_with("the required parameter `ip`"), "{}", missing.message);
 }
 
 #[test]
 fn an_agent_that_asks_what_nobody_answers_is_refused_with_the_question() {
-    let mut said =
+    let mut metadata =
         said_of("ocf:heartbeat:IPaddr2", &[("ip", Kind::Text, true), ("arp_count", Kind::Text, false)]);
-    for description in said.values_mut().flatten() {
+    for description in metadata.values_mut().flatten() {
         description.unanswered = vec!["crm_simulate".to_owned(), "crm_mon -d".to_owned()];
     }
-    let found = check_agents(&parse(&FILE.replace("cidr_netmsk = 24\n", "")).unwrap(), &said);
-    let refused = found.iter().find(|one| one.message.contains("cannot run here")).unwrap();
+    let found = check_agents(&parse(&FILE.replace("cidr_netmsk = 24\n", "")).unwrap(), &metadata);
+    let refused = found.iter().find(|finding| finding.message.contains("cannot run under")).unwrap();
     assert_eq!((refused.severity, refused.line, refused.column), (Severity::Error, 7, 8));
     assert!(refused.message.contains("calls `crm_simulate`, `crm_mon -d`, which"), "{}", refused.message);
 }
@@ -95,13 +95,13 @@ fn an_agent_that_asks_what_nobody_answers_is_refused_with_the_question() {
 #[test]
 fn an_agent_that_no_node_has_is_doubtful_and_a_unit_is_not() {
     let parsed = parse(FILE).unwrap();
-    let asked: Vec<_> = parsed.asked().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
-    assert_eq!(asked, [("ocf:heartbeat:IPaddr2", None)]);
-    let nobody = BTreeMap::from([("ocf:heartbeat:IPaddr2".parse().unwrap(), Err("nobody".to_owned()))]);
-    let found = check_agents(&parsed, &nobody);
+    let requested: Vec<_> = parsed.asked().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
+    assert_eq!(requested, [("ocf:heartbeat:IPaddr2", None)]);
+    let not_installed = BTreeMap::from([("ocf:heartbeat:IPaddr2".parse().unwrap(), Err("nobody".to_owned()))]);
+    let found = check_agents(&parsed, &not_installed);
     assert_eq!(found.len(), 1, "{found:?}");
     assert_eq!((found[0].severity, found[0].line), (Severity::Warning, 7));
-    assert!(found[0].message.contains("stored unchecked"));
+    assert!(found[0].message.contains("stored without validation"));
 }
 
 const PLUGIN: &str = "\
@@ -122,28 +122,28 @@ devise = \"/dev/sdb\"
 #[test]
 fn what_a_plug_ins_type_does_not_take_is_told_as_an_agents_is() {
     let parsed = parse(PLUGIN).unwrap();
-    let asked: Vec<_> = parsed.asked().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
-    assert_eq!(asked, [("vendor-disk", Some(&"/usr/lib/vendor/vendor_disk.so".parse().unwrap()))]);
+    let requested: Vec<_> = parsed.asked().into_iter().map(|(kind, library)| (kind.as_str(), library)).collect();
+    assert_eq!(requested, [("vendor-disk", Some(&"/usr/lib/vendor/vendor_disk.so".parse().unwrap()))]);
     let found = check_agents(&parsed, &said_of("vendor-disk", &[("device", Kind::Text, true)]));
-    let shown: Vec<_> =
-        found.iter().map(|one| (one.line, one.message.as_str(), one.suggestion.as_deref())).collect();
+    let actual: Vec<_> =
+        found.iter().map(|finding| (finding.line, finding.message.as_str(), finding.suggestion.as_deref())).collect();
     let expected = [
-        (10, "resource `disk`, which is of type `vendor-disk`, lacks the parameter `device`", None),
-        (12, "unknown parameter `devise` of resource `disk`, which is of type `vendor-disk`", Some("device")),
+        (10, "resource `disk` (type `vendor-disk`) is missing the required parameter `device`", None),
+        (12, "unknown parameter `devise` in resource `disk` (type `vendor-disk`)", Some("device")),
     ];
-    assert_eq!(shown, expected);
+    assert_eq!(actual, expected);
 }
 
 #[test]
 fn a_type_that_no_node_can_load_is_doubtful_at_its_registration_alone() {
-    let nobody = BTreeMap::from([("vendor-disk".parse().unwrap(), Err("n1: no libvendor.so".to_owned()))]);
-    let found = check_agents(&parse(PLUGIN).unwrap(), &nobody);
-    let [one] = found.as_slice() else { panic!("{found:?}") };
-    assert_eq!((one.severity, one.line, one.column), (Severity::Warning, 4, 8));
-    assert!(one.message.ends_with("stored unchecked: n1: no libvendor.so"), "{}", one.message);
+    let not_installed = BTreeMap::from([("vendor-disk".parse().unwrap(), Err("n1: no libvendor.so".to_owned()))]);
+    let found = check_agents(&parse(PLUGIN).unwrap(), &not_installed);
+    let [finding] = found.as_slice() else { panic!("{found:?}") };
+    assert_eq!((finding.severity, finding.line, finding.column), (Severity::Warning, 4, 8));
+    assert!(finding.message.ends_with("without validation: n1: no libvendor.so"), "{}", finding.message);
 }
 
-/// A group of one resource of this type, with these keys for the resource and after it.
+/// Builds a file with one group and one resource of type `kind`, plus extra resource keys and clone keys.
 fn of_type(kind: &str, resource: &str, clones: &str) -> String {
     format!(
         "[cluster]\nname = \"shop\"\n[[group]]\nname = \"g\"\n[[group.resource]]\nname = \"r\"\n\
@@ -156,31 +156,31 @@ fn what_cannot_migrate_is_not_handed_over_while_it_runs() {
     let kind = "ocf:heartbeat:VirtualDomain";
     let text = of_type(kind, "live_migration = true", "").replace("[group.clones]\n", "");
     let parsed = parse(&text).unwrap();
-    let mut said = said_of(kind, &[]);
-    let found = check_agents(&parsed, &said);
-    let [one] = found.as_slice() else { panic!("{found:?}") };
-    assert_eq!((one.severity, one.line), (Severity::Error, 8));
-    assert!(one.message.ends_with("`ocf:heartbeat:VirtualDomain` cannot do that"), "{}", one.message);
-    for description in said.values_mut().flatten() {
+    let mut metadata = said_of(kind, &[]);
+    let found = check_agents(&parsed, &metadata);
+    let [finding] = found.as_slice() else { panic!("{found:?}") };
+    assert_eq!((finding.severity, finding.line), (Severity::Error, 8));
+    assert!(finding.message.ends_with("`ocf:heartbeat:VirtualDomain` does not support it"), "{}", finding.message);
+    for description in metadata.values_mut().flatten() {
         description.verbs.extend([(Verb::MigrateTo, None), (Verb::MigrateFrom, None)]);
     }
-    assert_eq!(check_agents(&parsed, &said), []);
+    assert_eq!(check_agents(&parsed, &metadata), []);
 }
 
 #[test]
 fn a_group_has_primaries_only_where_something_of_it_can_be_promoted() {
     let kind = "ocf:heartbeat:pgsql";
     let parsed = parse(&of_type(kind, "", "primaries = 1")).unwrap();
-    let mut said = said_of(kind, &[]);
-    let found = check_agents(&parsed, &said);
-    let [one] = found.as_slice() else { panic!("{found:?}") };
-    assert_eq!((one.severity, one.line, one.column), (Severity::Error, 10, 13));
-    assert!(one.message.contains("knows what a primary is"), "{}", one.message);
-    said.values_mut().flatten().for_each(|description| description.promotable = true);
-    assert_eq!(check_agents(&parsed, &said), []);
-    assert_eq!(check_agents(&parsed, &TypeDescriptions::new()), [], "nobody could be asked");
+    let mut metadata = said_of(kind, &[]);
+    let found = check_agents(&parsed, &metadata);
+    let [finding] = found.as_slice() else { panic!("{found:?}") };
+    assert_eq!((finding.severity, finding.line, finding.column), (Severity::Error, 10, 13));
+    assert!(finding.message.contains("no promotable resource"), "{}", finding.message);
+    metadata.values_mut().flatten().for_each(|description| description.promotable = true);
+    assert_eq!(check_agents(&parsed, &metadata), []);
+    assert_eq!(check_agents(&parsed, &TypeDescriptions::new()), [], "no metadata is available");
     let builtin = parse(&of_type("dummy", "", "primaries = 1")).unwrap();
-    assert_eq!(check_agents_unasked(&builtin), [], "a plan can be tried with anything");
+    assert_eq!(check_agents_unasked(&builtin), [], "offline planning accepts any type");
     assert_eq!(check_agents(&builtin, &TypeDescriptions::new()).len(), 1);
 }
 
@@ -188,27 +188,27 @@ fn a_group_has_primaries_only_where_something_of_it_can_be_promoted() {
 fn a_misspelt_agent_is_refused_wherever_the_file_is_checked() {
     let kind = "ocf:heartbeat:ipaddr2";
     let parsed = parse(&of_type(kind, "", "").replace("[group.clones]\n", "")).unwrap();
-    let nobody = TypeDescriptions::from([(kind.parse().unwrap(), Err("nobody".to_owned()))]);
-    for said in [TypeDescriptions::new(), nobody] {
-        let found = check_agents(&parsed, &said);
-        let [one] = found.as_slice() else { panic!("{found:?}") };
-        assert_eq!((one.severity, one.line, one.column), (Severity::Error, 7, 8));
-        assert_eq!(one.suggestion.as_deref(), Some("ocf:heartbeat:IPaddr2"));
+    let not_installed = TypeDescriptions::from([(kind.parse().unwrap(), Err("nobody".to_owned()))]);
+    for metadata in [TypeDescriptions::new(), not_installed] {
+        let found = check_agents(&parsed, &metadata);
+        let [finding] = found.as_slice() else { panic!("{found:?}") };
+        assert_eq!((finding.severity, finding.line, finding.column), (Severity::Error, 7, 8));
+        assert_eq!(finding.suggestion.as_deref(), Some("ocf:heartbeat:IPaddr2"));
     }
     assert_eq!(check_agents_unasked(&parsed), check_agents(&parsed, &TypeDescriptions::new()));
-    assert_eq!(check_agents(&parsed, &said_of(kind, &[])), [], "somebody has an agent of this very name");
+    assert_eq!(check_agents(&parsed, &said_of(kind, &[])), [], "a node has an agent with exactly this name");
 }
 
 #[test]
 fn another_slip_in_an_agents_name_is_doubtful_until_the_nodes_were_asked() {
     let kind = "ocf:heartbeat:Filesytem";
     let parsed = parse(&of_type(kind, "", "").replace("[group.clones]\n", "")).unwrap();
-    let nobody = TypeDescriptions::from([(kind.parse().unwrap(), Err("nobody".to_owned()))]);
-    for (said, severity) in [(TypeDescriptions::new(), Severity::Warning), (nobody, Severity::Error)] {
-        let found = check_agents(&parsed, &said);
-        let [one] = found.as_slice() else { panic!("{found:?}") };
-        assert_eq!(one.severity, severity);
-        assert_eq!(one.suggestion.as_deref(), Some("ocf:heartbeat:Filesystem"));
+    let not_installed = TypeDescriptions::from([(kind.parse().unwrap(), Err("nobody".to_owned()))]);
+    for (metadata, severity) in [(TypeDescriptions::new(), Severity::Warning), (not_installed, Severity::Error)] {
+        let found = check_agents(&parsed, &metadata);
+        let [finding] = found.as_slice() else { panic!("{found:?}") };
+        assert_eq!(finding.severity, severity);
+        assert_eq!(finding.suggestion.as_deref(), Some("ocf:heartbeat:Filesystem"));
     }
 }
 
@@ -218,9 +218,9 @@ fn a_key_of_the_resource_is_no_parameter_unless_the_agent_says_so() {
     let parameters = "[group.resource.parameters]\ndepends_on = [\"ip\"]\nname = \"x\"";
     let parsed = parse(&of_type(kind, parameters, "").replace("[group.clones]\n", "")).unwrap();
     let found = check_agents(&parsed, &TypeDescriptions::new());
-    let [one] = found.as_slice() else { panic!("{found:?}") };
-    assert_eq!((one.severity, one.line, one.column), (Severity::Error, 9, 1));
-    assert!(one.message.contains("write `depends_on = [\"ip\"]` above that header"), "{}", one.message);
+    let [finding] = found.as_slice() else { panic!("{found:?}") };
+    assert_eq!((finding.severity, finding.line, finding.column), (Severity::Error, 9, 1));
+    assert!(finding.message.contains("move `depends_on = [\"ip\"]` above that header"), "{}", finding.message);
     let of_another = check_agents(&parsed, &said_of(kind, &[("name", Kind::Text, true)]));
     assert_eq!(of_another, found);
     let own = said_of(kind, &[("name", Kind::Text, true), ("depends_on", Kind::Text, false)]);

@@ -1,5 +1,5 @@
-//! Every case below `cases/` is a file as somebody may write it, and beside it what is answered.
-//! `UPDATE_GOLDEN=1 cargo test -p declaration` writes the answers anew; read the difference.
+//! Golden tests: each `.toml` file in `cases/` is an input, and the `.txt` file next to it is the expected output.
+//! `UPDATE_GOLDEN=1 cargo test -p declaration` regenerates the outputs; review the diff afterwards.
 #![allow(clippy::disallowed_methods, reason = "this test reads its cases")]
 
 use declaration::{Diagnostic, Severity, parse, render};
@@ -20,8 +20,8 @@ fn answer(text: &str) -> String {
 }
 
 fn cases() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
-    let entries = std::fs::read_dir(folder).expect("the folder of the cases");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
+    let entries = std::fs::read_dir(dir).expect("the cases directory");
     let mut cases: Vec<PathBuf> = entries.map(|entry| entry.expect("a case").path()).collect();
     cases.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     cases.sort();
@@ -42,7 +42,7 @@ fn every_case_is_answered_as_its_golden_file_says() {
             different.push(format!("{}:\n{found}", case.display()));
         }
     }
-    assert!(different.is_empty(), "these answers changed:\n{}", different.join("\n"));
+    assert!(different.is_empty(), "these outputs changed:\n{}", different.join("\n"));
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn a_case_is_refused_warned_of_or_accepted_as_its_name_says() {
         let text = std::fs::read_to_string(&case).expect("a readable case");
         let result = parse(&text);
         let verdict = match &result {
-            Err(problems) if problems.iter().any(|one| one.severity == Severity::Error) => "refused",
+            Err(problems) if problems.iter().any(|problem| problem.severity == Severity::Error) => "refused",
             Err(_) => "refused without an error",
             Ok(parsed) if parsed.warnings.is_empty() => "accepted",
             Ok(_) => "warned",
@@ -71,16 +71,16 @@ fn a_diagnostic_survives_being_sent() {
     }
 }
 
-/// The keys of a section, and of the sections in it that are not the administrator's own words.
+/// Collects all keys recursively, without descending into free-form tables.
 fn words(value: &toml::Value, found: &mut std::collections::BTreeSet<String>) {
     match value {
         toml::Value::Array(items) => items.iter().for_each(|item| words(item, found)),
         toml::Value::Table(table) => {
             for (key, value) in table {
                 found.insert(key.clone());
-                let own = ["scores", "attributes", "capacity", "uses", "near", "parameters"];
-                let asked = key == "node" && value.is_table();
-                if !own.contains(&key.as_str()) && !asked {
+                let free_form = ["scores", "attributes", "capacity", "uses", "near", "parameters"];
+                let is_condition = key == "node" && value.is_table();
+                if !free_form.contains(&key.as_str()) && !is_condition {
                     words(value, found);
                 }
             }
@@ -105,6 +105,6 @@ fn the_page_about_policies_has_a_row_for_every_word() {
         .filter_map(|line| line.split('|').nth(1))
         .collect();
     let missing: Vec<_> =
-        found.iter().filter(|word| !rows.iter().any(|row| row.contains(&format!("`{word}`")))).collect();
-    assert!(missing.is_empty(), "docs/policies.md says nothing of {missing:?}");
+        found.iter().filter(|key| !rows.iter().any(|row| row.contains(&format!("`{key}`")))).collect();
+    assert!(missing.is_empty(), "docs/policies.md does not document {missing:?}");
 }

@@ -1,10 +1,10 @@
-//! What a diff says.
+//! The output of configuration diffs.
 
 use declaration::{diff, interruptions, parse};
 use model::desired::ClusterSpec;
 
 fn spec(text: &str) -> ClusterSpec {
-    parse(text).expect("a good file").spec
+    parse(text).expect("a valid file").spec
 }
 
 const OLD: &str = r#"
@@ -70,14 +70,14 @@ fn everything_added_changed_and_removed_is_said() {
 +   parameters.fake = "x"
 ~ group web
 ~   preferred_owners = ["n1"] -> ["n1", "n2"]
-~   description = "the shop" -> (left out)
+~   description = "the shop" -> (unset)
 ~ resource web/ip
 ~   address = "10.99.0.100/24" -> "10.99.0.101/24"
 ~   interface = "eth1"
 - resource web/site
 - group old
 - resource old/a
-what the file omits is removed: 3 in all
+objects that the file omits are removed: 3 in total
 "#;
     assert_eq!(diff(&spec(OLD), &spec(NEW), true).to_string(), expected);
 }
@@ -87,10 +87,10 @@ fn nothing_and_comments_alone_are_said_plainly() {
     let old = spec(OLD);
     let nothing = diff(&old, &spec(OLD), false);
     assert!(nothing.is_empty());
-    assert_eq!(nothing.to_string(), "nothing changes: the cluster has exactly this declaration already\n");
+    assert_eq!(nothing.to_string(), "no changes: this configuration is already applied\n");
     let comment = diff(&old, &spec(&format!("# a comment\n{OLD}")), true);
     assert!(!comment.is_empty() && comment.changes.is_empty());
-    assert_eq!(comment.to_string(), "only comments or layout changed: the cluster does the same as before\n");
+    assert_eq!(comment.to_string(), "only comments or formatting changed; cluster behavior is unchanged\n");
     assert_eq!(comment.summary(), comment.lines()[0]);
 }
 
@@ -134,7 +134,7 @@ fn a_type_of_a_plug_in_is_told_with_its_library() {
     let changed = diff(&old, &new, true).lines();
     assert_eq!(changed, ["~ type vendor-disk", "~   library = \"/a.so\" -> \"/b.so\""]);
     let removed = diff(&new, &bare, true).lines();
-    assert_eq!(removed, ["- type vendor-disk", "what the file omits is removed: 1 in all"]);
+    assert_eq!(removed, ["- type vendor-disk", "objects that the file omits are removed: 1 in total"]);
 }
 
 const POLICIES: &str = include_str!("cases/accepted_every_policy.toml");
@@ -142,7 +142,7 @@ const POLICIES: &str = include_str!("cases/accepted_every_policy.toml");
 #[test]
 fn every_policy_is_told_as_the_file_writes_it() {
     let bare = spec("[cluster]\nname = \"shop\"\n");
-    let told = diff(&bare, &spec(POLICIES), true).to_string();
+    let output = diff(&bare, &spec(POLICIES), true).to_string();
     for line in [
         "~   maintenance = true",
         r#"~   one_at_a_time = [["db", "mail"], ["web", "cache", "mail"]]"#,
@@ -169,7 +169,7 @@ fn every_policy_is_told_as_the_file_writes_it() {
         r#"+   offline_within = "90m""#,
         "+   live_migration = true",
     ] {
-        assert!(told.lines().any(|told| told == line), "{line}\nis not in\n{told}");
+        assert!(output.lines().any(|output| output == line), "{line}\nis not in\n{output}");
     }
 }
 
@@ -181,13 +181,13 @@ fn a_changed_policy_is_told_with_what_it_was() {
     };
     assert_eq!(
         change("n2 = -50 }", "n3 = -50 }"),
-        ["~ group mail", "~   scores.n3 = -50", "~   scores.n2 = -50 -> (left out)"]
+        ["~ group mail", "~   scores.n3 = -50", "~   scores.n2 = -50 -> (unset)"]
     );
     assert_eq!(change("primaries = 1", "primaries = 2"), ["~ group cache", "~   clones.primaries = 1 -> 2"]);
-    assert_eq!(change("clones = {}\n", ""), ["~ group web", "~   clones.min = 1 -> (left out)"]);
+    assert_eq!(change("clones = {}\n", ""), ["~ group web", "~   clones.min = 1 -> (unset)"]);
     assert_eq!(
         change("is_alive = \"60s\"", "is_alive = \"1m\""),
-        ["only comments or layout changed: the cluster does the same as before"]
+        ["only comments or formatting changed; cluster behavior is unchanged"]
     );
 }
 
@@ -198,13 +198,13 @@ fn it_is_said_what_a_change_interrupts_and_why() {
         lines,
         [
             "web/ip is restarted: its type or parameters change",
-            "web/site is stopped: the file has it no more",
-            "old/a is stopped: the file has it no more",
+            "web/site is stopped: it was removed from the configuration",
+            "old/a is stopped: it was removed from the configuration",
         ]
     );
 }
 
-/// A disk, a program on it, an address, and a group that runs after all of them.
+/// A group with a disk, a process and an address, and a second group that starts after it.
 const STACK: &str = r#"
 [cluster]
 name = "shop"
@@ -238,14 +238,14 @@ fn only_what_needs_a_changed_resource_is_restarted_with_it() {
         changed("/srv/db", "/srv/data"),
         [
             "db/disk is restarted: its type or parameters change",
-            "db/server is restarted: it needs disk",
-            "web/site is restarted: its group runs after db",
+            "db/server is restarted: it depends on disk",
+            "web/site is restarted: its group starts after db",
         ]
     );
     let of_address = changed("0.100/24", "0.101/24");
     assert_eq!(of_address[0], "db/ip is restarted: its type or parameters change");
     assert!(!of_address.iter().any(|line| line.contains("server")), "{of_address:?}");
     let one_more = "[[group.resource]]\nname = \"new\"\ntype = \"dummy\"\n[[group]]\nname = \"web\"";
-    assert!(changed("[[group]]\nname = \"web\"", one_more).is_empty(), "a new member interrupts nothing");
-    assert!(changed("start_after", "restarts = \"never\"\nstart_after").is_empty(), "nor does a policy");
+    assert!(changed("[[group]]\nname = \"web\"", one_more).is_empty(), "a new resource interrupts nothing");
+    assert!(changed("start_after", "restarts = \"never\"\nstart_after").is_empty(), "nor does a new policy");
 }

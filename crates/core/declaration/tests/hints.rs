@@ -1,11 +1,11 @@
-//! Whoever does what a message proposes is not refused for it.
+//! Applying the suggestion of a diagnostic must fix that error.
 #![allow(clippy::disallowed_methods, reason = "this test reads the cases")]
 
 use declaration::{Diagnostic, Severity, parse};
 use std::path::Path;
 
-/// The text with a suggestion in its place. A suggestion for a quoted text is a text, too, unless it is a
-/// value of another kind: then both are what somebody may write.
+/// Returns the text with the suggestion applied. If it replaces a quoted string, the suggestion may be either a
+/// string or a value of another type, so both the quoted and the unquoted variant are returned.
 fn followed(text: &str, at: &Diagnostic) -> Vec<String> {
     let suggestion = at.suggestion.as_deref().unwrap_or_default();
     let lines: Vec<&str> = text.split('\n').collect();
@@ -25,29 +25,29 @@ fn followed(text: &str, at: &Diagnostic) -> Vec<String> {
 
 fn errors(text: &str) -> Vec<Diagnostic> {
     let found = parse(text).err().unwrap_or_default();
-    found.into_iter().filter(|one| one.severity == Severity::Error).collect()
+    found.into_iter().filter(|diagnostic| diagnostic.severity == Severity::Error).collect()
 }
 
 #[test]
 fn a_suggestion_that_is_followed_is_not_refused() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
-    let mut followed_count = 0;
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
+    let mut applied_count = 0;
     let mut refused = Vec::new();
-    for entry in std::fs::read_dir(folder).unwrap() {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|extension| extension != "toml") {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
-        for at in errors(&text).iter().filter(|one| one.suggestion.is_some()) {
-            followed_count += 1;
-            // That there is no group of this name is another matter.
-            let is_same = |one: &Diagnostic| {
-                (one.line, one.column) == (at.line, at.column) && !one.message.contains("there is no such")
+        for at in errors(&text).iter().filter(|diagnostic| diagnostic.suggestion.is_some()) {
+            applied_count += 1;
+            // A reference to an undefined group is a separate error.
+            let is_same = |diagnostic: &Diagnostic| {
+                (diagnostic.line, diagnostic.column) == (at.line, at.column) && !diagnostic.message.contains("there is no such")
             };
-            let in_turn: Vec<_> =
+            let remaining: Vec<_> =
                 followed(&text, at).iter().map(|text| errors(text).into_iter().find(is_same)).collect();
-            if let Some(Some(again)) = in_turn.iter().find(|_| in_turn.iter().all(Option::is_some)) {
+            if let Some(Some(again)) = remaining.iter().find(|_| remaining.iter().all(Option::is_some)) {
                 refused.push(format!(
                     "{}:{}\n{}",
                     path.display(),
@@ -57,6 +57,6 @@ fn a_suggestion_that_is_followed_is_not_refused() {
             }
         }
     }
-    assert!(followed_count > 60, "{followed_count} suggestions");
+    assert!(applied_count > 60, "{applied_count} suggestions");
     assert!(refused.is_empty(), "{}", refused.join("\n"));
 }

@@ -24,13 +24,13 @@ fn defaults_fill_only_the_keys_that_a_section_lacks() {
 #[test]
 fn each_mistake_is_reported_with_its_line() {
     let (notify, check) = ("[[notify]]\nname = \"a\"\n", "[[check]]\nname = \"a\"\n");
-    for (text, line, words) in [
+    for (text, line, expected) in [
         ("[defaults]\npriority = 1".to_owned(), 4, "group, resource"),
         ("[defaults.group]\nname = \"a\"".to_owned(), 4, "unknown key `name`"),
         ("[defaults.group]\npriority = \"high\"\n[[group]]\nname = \"a\"".to_owned(), 4, "priority"),
         (notify.to_owned(), 3, "exactly one of"),
         (format!("{notify}mail = [\"root\"]\nwebhook = \"http://a\""), 3, "exactly one of"),
-        (format!("{notify}mail = [\"-oQ/tmp\"]"), 5, "plain addresses"),
+        (format!("{notify}mail = [\"-oQ/tmp\"]"), 5, "plain email addresses"),
         (format!("{notify}mail = [\"a\\nBcc: b\"]"), 5, "`mail`"),
         (format!("{notify}webhook = \"file:///etc/passwd\""), 5, "https://"),
         (format!("{notify}webhook = \"http://a\\\"\\noutput=/x\""), 5, "https://"),
@@ -38,12 +38,12 @@ fn each_mistake_is_reported_with_its_line() {
         (format!("{notify}mail = [\"root\"]\nlevel = \"loud\""), 6, "level"),
         (format!("{notify}mail = [\"root\"]\nevents = [\"x\"]"), 6, "event numbers"),
         (format!("{notify}mail = [\"root\"]\ngroups = [\"web\"]"), 6, "no such group"),
-        (format!("{notify}mail = [\"root\"]\n").repeat(2), 7, "a second notify"),
-        (check.to_owned(), 3, "needs a `command`"),
+        (format!("{notify}mail = [\"root\"]\n").repeat(2), 7, "duplicate notify"),
+        (check.to_owned(), 3, "requires `command`"),
         (format!("{check}command = [\"/bin/true\"]\nfall = 0"), 6, "fall"),
     ] {
         let found = parse(&format!("{START}{text}")).unwrap_err();
-        assert!(found.iter().any(|it| it.line == line && it.message.contains(words)), "{text}: {found:?}");
+        assert!(found.iter().any(|error| error.line == line && error.message.contains(expected)), "{text}: {found:?}");
     }
 }
 

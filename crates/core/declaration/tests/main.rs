@@ -1,4 +1,4 @@
-//! All integration tests of `declaration`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `declaration` in one binary, to avoid linking and loading several.
 
 mod agents;
 mod bounds;

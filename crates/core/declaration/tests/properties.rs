@@ -1,4 +1,4 @@
-//! What holds for every text, not only for those somebody thought of.
+//! Property tests: invariants that hold for arbitrary input.
 
 use declaration::{Severity, check_against, diff, parse, render, starting_file};
 use model::desired::{
@@ -11,24 +11,24 @@ const FULL: &str = include_str!("cases/accepted_everything_that_can_be_said.toml
 const POLICIES: &str = include_str!("cases/accepted_every_policy.toml");
 const CONTRACT: &str = include_str!("cases/accepted_the_example_of_the_contract.toml");
 
-/// Whatever the text: no panic, an answer that is one, and places that are places.
+/// Checks that parsing does not panic, that a rejection has an error, and that all locations are valid.
 fn check(text: &str) {
     match parse(text) {
         Ok(parsed) => {
             assert_eq!(parsed.spec.groups.len(), count(text, "group"), "no group is dropped: {text}");
             let again: Option<ClusterSpec> =
                 serde_json::to_string(&parsed.spec).ok().and_then(|json| serde_json::from_str(&json).ok());
-            assert_eq!(again.as_ref(), Some(&parsed.spec), "what was accepted can be stored");
+            assert_eq!(again.as_ref(), Some(&parsed.spec), "an accepted spec can be stored");
             let _ = check_against(&parsed, &parsed.cluster, &[]);
         }
         Err(problems) => {
-            assert!(problems.iter().any(|one| one.severity == Severity::Error), "refused for no reason");
+            assert!(problems.iter().any(|problem| problem.severity == Severity::Error), "rejected without an error");
             let lines = text.split('\n').count();
-            for one in &problems {
-                assert!((1..=lines).contains(&(one.line as usize)) && one.column >= 1 && one.length >= 1);
+            for problem in &problems {
+                assert!((1..=lines).contains(&(problem.line as usize)) && problem.column >= 1 && problem.length >= 1);
             }
-            let shown = render(&problems, "f.toml");
-            assert!(!shown.contains(|c: char| c.is_control() && c != '\n'), "{shown:?}");
+            let rendered = render(&problems, "f.toml");
+            assert!(!rendered.contains(|c: char| c.is_control() && c != '\n'), "{rendered:?}");
         }
     }
 }
@@ -43,7 +43,7 @@ fn one_of_the_good() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just(FULL), Just(POLICIES)]
 }
 
-/// A text that is almost a declaration: a good one with pieces cut out, doubled, replaced.
+/// Generates a valid configuration with random pieces deleted, inserted or replaced.
 fn mutated() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         "[\\[\\]{}=\",.'#\\n\\\\a-z0-9 ]{0,6}",
@@ -56,8 +56,8 @@ fn mutated() -> impl Strategy<Value = String> {
         Just("[]".to_owned()),
     ];
     let edit = (any::<prop::sample::Index>(), 0_usize..40, piece);
-    (one_of_the_good(), prop::collection::vec(edit, 1..6)).prop_map(|(good, edits)| {
-        let mut text: Vec<char> = good.chars().collect();
+    (one_of_the_good(), prop::collection::vec(edit, 1..6)).prop_map(|(valid, edits)| {
+        let mut text: Vec<char> = valid.chars().collect();
         for (at, length, piece) in edits {
             let from = at.index(text.len() + 1).min(text.len());
             let to = (from + length).min(text.len());
@@ -70,7 +70,7 @@ fn mutated() -> impl Strategy<Value = String> {
     })
 }
 
-/// Keys with wrong values: mutation at random rarely leaves the syntax whole.
+/// Generates a configuration with one wrong value. Random mutation rarely keeps the syntax valid.
 fn wrong_value() -> impl Strategy<Value = String> {
     let value = prop_oneof![
         Just("1"),
@@ -97,8 +97,8 @@ fn wrong_value() -> impl Strategy<Value = String> {
         Just("\"dummy\""),
         Just("\"\\u0000\""),
     ];
-    (one_of_the_good(), any::<prop::sample::Index>(), value).prop_map(|(good, which, value)| {
-        let mut lines: Vec<&str> = good.lines().collect();
+    (one_of_the_good(), any::<prop::sample::Index>(), value).prop_map(|(valid, which, value)| {
+        let mut lines: Vec<&str> = valid.lines().collect();
         let which = which.index(lines.len());
         let key = lines[which].split('=').next().unwrap_or_default().to_owned();
         let changed = format!("{key}= {value}");
@@ -113,22 +113,22 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_text_is_answered(text in any::<String>()) {
+    fn arbitrary_text_is_handled(text in any::<String>()) {
         check(&text);
     }
 
     #[test]
-    fn a_damaged_declaration_is_answered(text in mutated()) {
+    fn mutated_configuration_is_handled(text in mutated()) {
         check(&text);
     }
 
     #[test]
-    fn a_declaration_with_a_wrong_value_is_answered(text in wrong_value()) {
+    fn configuration_with_wrong_value_is_handled(text in wrong_value()) {
         check(&text);
     }
 
     #[test]
-    fn the_starting_file_of_every_cluster_is_its_default(name in "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?") {
+    fn default_configuration_parses_to_default_spec(name in "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?") {
         let name = ClusterName::new(name).unwrap();
         let parsed = parse(&starting_file(&name)).unwrap();
         prop_assert_eq!(parsed.cluster, name);
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn a_diff_is_empty_exactly_between_equal_declarations(old in any_spec(), new in any_spec()) {
+    fn diff_is_empty_only_for_equal_specs(old in any_spec(), new in any_spec()) {
         prop_assert!(diff(&old, &old, false).is_empty());
         let found = diff(&old, &new, true);
         prop_assert_eq!(found.changes.is_empty(), old == new, "{}", found);
@@ -146,9 +146,9 @@ proptest! {
     }
 }
 
-/// Parts of the full example in any order and number, some of them different.
+/// Generates a spec from a random selection and order of parts of the examples, with some parts modified.
 fn any_spec() -> impl Strategy<Value = ClusterSpec> {
-    let full = [FULL, POLICIES, CONTRACT].map(|text| parse(text).expect("a good file").spec);
+    let full = [FULL, POLICIES, CONTRACT].map(|text| parse(text).expect("a valid file").spec);
     let resources: Vec<ResourceSpec> =
         full.iter().flat_map(|spec| &spec.groups).flat_map(|group| group.resources.clone()).collect();
     let groups: Vec<GroupSpec> = full.iter().flat_map(|spec| spec.groups.clone()).collect();
@@ -156,11 +156,11 @@ fn any_spec() -> impl Strategy<Value = ClusterSpec> {
     let some = |count: usize| prop::collection::vec((0..count, any::<u8>()), 0..5);
     (some(groups.len()), some(nodes.len()), some(resources.len()), any::<bool>()).prop_map(
         move |(chosen, named, held, patient)| {
-            let said = &full[usize::from(patient)];
+            let source = &full[usize::from(patient)];
             let mut spec = ClusterSpec {
-                profile: said.profile,
-                maintenance: said.maintenance,
-                one_at_a_time: said.one_at_a_time.clone(),
+                profile: source.profile,
+                maintenance: source.maintenance,
+                one_at_a_time: source.one_at_a_time.clone(),
                 ..ClusterSpec::default()
             };
             for (which, change) in chosen {
@@ -177,14 +177,14 @@ fn any_spec() -> impl Strategy<Value = ClusterSpec> {
                     spec.groups.push(group);
                 }
             }
-            spec.types = unique(&named, &full[0].types, |one| one.name.to_string());
+            spec.types = unique(&named, &full[0].types, |plugin| plugin.name.to_string());
             spec.nodes = unique(&named, &nodes, |node| node.name.to_string());
             spec
         },
     )
 }
 
-/// The policies of a group, some of them different: every bit of `change` another.
+/// Modifies a group policy. Each bit of `change` selects a different modification.
 fn changed(policy: &mut GroupPolicy, change: u8) {
     let bit = |which: u8| change & (1 << which) != 0;
     if bit(0) {
@@ -222,7 +222,7 @@ fn changed(policy: &mut GroupPolicy, change: u8) {
 fn unique<T: Clone>(chosen: &[(usize, u8)], from: &[T], name: impl Fn(&T) -> String) -> Vec<T> {
     let mut seen = std::collections::BTreeSet::new();
     let picked = chosen.iter().map(|(which, _)| from[*which % from.len()].clone());
-    picked.filter(|one| seen.insert(name(one))).collect()
+    picked.filter(|item| seen.insert(name(item))).collect()
 }
 
 #[test]
@@ -234,22 +234,22 @@ fn the_file_that_says_everything_does_not_differ_from_itself() {
     }
 }
 
-/// So that a word that is added later is added there too.
+/// Ensures that a new policy key is also added to the example file.
 #[test]
 fn the_file_that_says_every_policy_does() {
     let spec = parse(POLICIES).unwrap().spec;
     let json = serde_json::to_value(&spec).unwrap();
-    let said = |value: &serde_json::Value| -> std::collections::BTreeSet<String> {
+    let keys_of = |value: &serde_json::Value| -> std::collections::BTreeSet<String> {
         value.as_object().into_iter().flatten().map(|(key, _)| key.clone()).collect()
     };
     let groups = json["groups"].as_array().unwrap();
     let group: std::collections::BTreeSet<String> =
-        groups.iter().flat_map(|group| said(&group["policy"])).collect();
+        groups.iter().flat_map(|group| keys_of(&group["policy"])).collect();
     assert_eq!(group.len(), 16, "{group:?}");
     let resources = groups.iter().flat_map(|group| group["resources"].as_array().unwrap());
-    let care: std::collections::BTreeSet<String> =
-        resources.flat_map(|resource| said(&resource["policy"])).collect();
-    assert_eq!(care.len(), 10, "{care:?}");
+    let resource_keys: std::collections::BTreeSet<String> =
+        resources.flat_map(|resource| keys_of(&resource["policy"])).collect();
+    assert_eq!(resource_keys.len(), 10, "{resource_keys:?}");
 }
 
 #[test]
@@ -272,19 +272,19 @@ fn another_cluster_is_an_error_and_strange_nodes_are_doubtful() {
     assert_eq!(check_against(&parsed, &shop, &[node("n1"), node("n2")]), vec![]);
 
     let found = check_against(&parsed, &ClusterName::new("shop2").unwrap(), &[node("n1"), node("m2")]);
-    let told = render(&found, "cluster.toml");
+    let output = render(&found, "cluster.toml");
     let expected = "\
-error: cluster.toml:2:8: the file is for cluster `shop`, and this is cluster `shop2`
+error: cluster.toml:2:8: the file is for cluster `shop`, but this is cluster `shop2`
   |
 2 | name = \"shop\"
   |        ^^^^^^
   = did you mean `shop2`?
 
-warning: cluster.toml:8:27: no node named `n2` is a member of this cluster
+warning: cluster.toml:8:27: node `n2` is not a member of this cluster
   |
 8 | preferred_owners = [\"n1\", \"n2\"]      # possible_owners, failback, anti_affinity, … as the docs say
   |                           ^^^^
   = did you mean `n1`?
 ";
-    assert_eq!(told, expected);
+    assert_eq!(output, expected);
 }

@@ -1,9 +1,9 @@
-//! What `apply` refuses today may have been stored by a former version: every node still reads it.
+//! Nodes must still load configurations that an earlier version stored, even if `apply` now rejects them.
 
 use declaration::parse;
 use model::desired::ClusterSpec;
 
-/// As the database has it: a trailing space, a policy word and a unit's parameter, one disk twice.
+/// A stored spec with trailing spaces, a resource key as a unit parameter, and the same disk used twice.
 const STORED: &str = r#"{"groups":[
 {"name":"a","resources":[
 {"name":"disk","type":"physical-disk","exclusive":"process",
@@ -37,6 +37,6 @@ fn what_is_refused_now_is_still_read_from_the_database() {
     assert_eq!(stored.groups.len(), 2);
     let written = serde_json::to_string(&stored).unwrap();
     assert_eq!(serde_json::from_str::<ClusterSpec>(&written).unwrap(), stored);
-    let refused = parse(TEXT).expect_err("the same is refused in a file");
+    let refused = parse(TEXT).expect_err("the same content is rejected in a file");
     assert_eq!(refused.len(), 2, "{refused:?}");
 }

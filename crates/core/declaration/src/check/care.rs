@@ -8,7 +8,7 @@ use model::ResourceName;
 use model::desired::{AnyOf, OnFail};
 use std::collections::BTreeSet;
 
-/// Where a type says nothing else, resources are looked at as often as this.
+/// The default health check intervals, which apply unless the type specifies others.
 const LOOKS_ALIVE_MS: u64 = 5_000;
 const IS_ALIVE_MS: u64 = 60_000;
 
@@ -24,55 +24,56 @@ pub(super) fn check(group: &PlacedGroup, findings: &mut Findings<'_>) {
 
 fn looks(resource: &PlacedResource, findings: &mut Findings<'_>) {
     let care = &resource.care;
-    let (looks, is) = (care.value.looks_alive_ms, care.value.is_alive_ms);
+    let (quick_ms, thorough_ms) = (care.value.looks_alive_ms, care.value.is_alive_ms);
     let (Some(span), true) = (
         care.looks_alive.as_ref().or(care.is_alive.as_ref()),
-        looks.unwrap_or(LOOKS_ALIVE_MS) > is.unwrap_or(IS_ALIVE_MS),
+        quick_ms.unwrap_or(LOOKS_ALIVE_MS) > thorough_ms.unwrap_or(IS_ALIVE_MS),
     ) else {
         return;
     };
-    let what = resource.what();
-    match (looks, is) {
+    let label = resource.what();
+    match (quick_ms, thorough_ms) {
         (Some(_), Some(_)) => {
             let message = format!(
-                "`looks_alive` of {what} is longer than its `is_alive`: the cheap look is the one that comes \
-                 often"
+                "`looks_alive` of {label} is longer than its `is_alive`: the quick check must run at least as \
+                 often as the thorough check"
             );
             findings.error(span, message);
         }
         (Some(_), None) => {
             let message = format!(
-                "`looks_alive` of {what} is longer than the 60s between its thorough looks, so the cheap look \
-                 says nothing"
+                "`looks_alive` of {label} is longer than the default `is_alive` interval of 60s, so the quick \
+                 check has no effect"
             );
             findings.warning(span, message);
         }
         (None, _) => {
             let message = format!(
-                "`is_alive` of {what} is shorter than the 5s between its cheap looks, so these say nothing"
+                "`is_alive` of {label} is shorter than the default `looks_alive` interval of 5s, so the quick \
+                 check has no effect"
             );
             findings.warning(span, message);
         }
     }
 }
 
-/// A group is handed over as a whole, so what is handed over while it runs must be all of it.
+/// A group moves as a unit, so a resource that uses live migration must be the only one in its group.
 fn migration(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Findings<'_>) {
     let Some(span) = resource.care.live_migration.as_ref().filter(|_| resource.care.value.live_migration)
     else {
         return;
     };
-    let what = resource.what();
+    let label = resource.what();
     if group.policy.clones.is_some() {
         let message = format!(
-            "{what} cannot be handed over while it runs: {} runs on several nodes, and its copies do not move",
+            "{label} cannot use live migration: {} is a clone, and clone instances do not move",
             group.what()
         );
         findings.error(span, message);
     } else if group.resources.len() > 1 {
         let message = format!(
-            "{what} cannot be handed over while it runs: a group is handed over only as a whole, and {} has \
-             {} resources; give it a group of its own, and let the others' group start after that",
+            "{label} cannot use live migration: a group moves as a unit, and {} has {} resources; move the \
+             resource to its own group and start the other group after it",
             group.what(),
             group.resources.len()
         );
@@ -81,8 +82,8 @@ fn migration(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Find
         && (types::resource_type(spec.kind.as_str()).is_some() || spec.kind.as_str().starts_with("systemd:"))
     {
         let message = format!(
-            "{what} cannot be handed over while it runs: type `{}` cannot do that; agents that have \
-             `migrate_to` can",
+            "{label} cannot use live migration: type `{}` does not support it; use an agent that implements \
+             `migrate_to`",
             spec.kind
         );
         findings.error(span, message);
@@ -91,15 +92,15 @@ fn migration(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Find
 
 fn failures(resource: &PlacedResource, findings: &mut Findings<'_>) {
     let care = &resource.care;
-    let (what, on_fail) = (resource.what(), care.value.on_fail);
+    let (label, on_fail) = (resource.what(), care.value.on_fail);
     let word = on_fail.as_str();
     if let Some(span) = &care.optional
         && care.value.optional
         && matches!(on_fail, OnFail::Failover | OnFail::Stop | OnFail::Drain)
     {
         let message = format!(
-            "{what} is optional, so its group goes on without it, and on_fail = \"{word}\" says that it does \
-             not: leave one of them out"
+            "{label} is optional, so its group keeps running when it fails, but on_fail = \"{word}\" \
+             contradicts this: remove one of the two keys"
         );
         findings.error(span, message);
     }
@@ -107,34 +108,34 @@ fn failures(resource: &PlacedResource, findings: &mut Findings<'_>) {
         && !matches!(on_fail, OnFail::Restart | OnFail::Demote)
     {
         let message =
-            format!("`restarts` of {what} says nothing: with on_fail = \"{word}\" it is never restarted");
+            format!("`restarts` of {label} has no effect: on_fail = \"{word}\" never restarts the resource");
         findings.warning(span, message);
     }
 }
 
 fn unmanaged(group: &PlacedGroup, resource: &PlacedResource, findings: &mut Findings<'_>) {
     let care = &resource.care;
-    let whole = group.policy.value.unmanaged;
-    let what = resource.what();
+    let group_unmanaged = group.policy.value.unmanaged;
+    let label = resource.what();
     match &care.unmanaged {
-        Some(at) if whole && !at.value => {
-            let message = format!("{what} cannot be managed: {} is unmanaged as a whole", group.what());
+        Some(at) if group_unmanaged && !at.value => {
+            let message = format!("{label} cannot be managed: {} is unmanaged", group.what());
             findings.error(&at.span, message);
         }
-        _ if !whole && !care.value.unmanaged => {}
+        _ if !group_unmanaged && !care.value.unmanaged => {}
         _ => {
             if let Some(span) = &care.on_fail
                 && care.value.on_fail != OnFail::Ignore
             {
                 let message =
-                    format!("{what} is unmanaged, so nothing is done when it fails, whatever `on_fail` says");
+                    format!("`on_fail` of {label} has no effect: no action is taken when an unmanaged resource fails");
                 findings.warning(span, message);
             }
         }
     }
 }
 
-/// What another needs is needed as much as that one.
+/// Warns if a required resource depends on an optional one, which effectively makes that one required too.
 fn optional(group: &PlacedGroup, findings: &mut Findings<'_>) {
     let (optional, needed): (Vec<_>, Vec<_>) =
         group.resources.iter().partition(|resource| resource.care.value.optional);
@@ -147,8 +148,8 @@ fn optional(group: &PlacedGroup, findings: &mut Findings<'_>) {
         let entry = resource.depends_on.iter().find(is_optional);
         if let Some(needed) = entry.and_then(|entry| entry.names().first()) {
             let message = format!(
-                "{} depends on `{}`, which is optional: where that cannot be kept running, the group cannot \
-                 go on either, unless this one is optional too",
+                "{} depends on the optional resource `{}`: if that resource cannot be kept running, the group \
+                 fails too, unless both resources are optional",
                 resource.what(),
                 needed.value
             );

@@ -2,38 +2,38 @@
 
 use std::collections::BTreeMap;
 
-/// Tells every circle once: the places on it in the order of the walk, the smallest first, so that
-/// messages follow the file. Ends early when `tell` says that it has heard enough.
+/// Calls `report` for each cycle with its vertices in path order, starting at the smallest index so that
+/// messages follow the file. `needs[v]` lists the successors of `v`. Stops early if `report` returns `Stop`.
 ///
-/// It takes away, again and again, what needs nothing; what cannot be taken away needs something that
-/// cannot either, so walking from need to need must come back. No recursion: a chain may be as long as
-/// the file.
-pub(super) fn circles(mut needs: Vec<Vec<usize>>, mut tell: impl FnMut(&[usize]) -> Heard) {
-    while let Some(circle) = first_circle(&needs) {
-        if tell(&circle) == Heard::Enough {
+/// The search repeatedly removes vertices without successors. Every remaining vertex has a remaining
+/// successor, so following successors must lead into a cycle. It is iterative because a chain can be as
+/// long as the file.
+pub(super) fn circles(mut needs: Vec<Vec<usize>>, mut report: impl FnMut(&[usize]) -> Heard) {
+    while let Some(cycle) = first_circle(&needs) {
+        if report(&cycle) == Heard::Enough {
             return;
         }
-        for place in circle {
-            needs[place].clear();
+        for vertex in cycle {
+            needs[vertex].clear();
         }
     }
 }
 
-/// Whether there is room for more.
+/// Whether to continue searching for cycles.
 #[derive(PartialEq, Eq)]
 pub(super) enum Heard {
     Enough,
     GoOn,
 }
 
-/// The pairs of neighbours on a circle, the last with the first.
-pub(super) fn steps(circle: &[usize]) -> impl Iterator<Item = (usize, usize)> {
-    circle.iter().copied().zip(circle.iter().copied().cycle().skip(1))
+/// Returns the edges of a cycle, including the edge from the last vertex to the first.
+pub(super) fn steps(cycle: &[usize]) -> impl Iterator<Item = (usize, usize)> {
+    cycle.iter().copied().zip(cycle.iter().copied().cycle().skip(1))
 }
 
-/// Of a long list the beginning: nobody follows a circle of hundreds.
+/// Joins the items for a message, truncating a long list.
 pub(super) fn abridged(mut items: Vec<String>, separator: &str) -> String {
-    /// Fits a message that is still read.
+    /// The maximum number of items that keeps a message readable.
     const SHOWN_MAX: usize = 12;
     let more = items.len().saturating_sub(SHOWN_MAX);
     items.truncate(SHOWN_MAX);
@@ -46,32 +46,32 @@ pub(super) fn abridged(mut items: Vec<String>, separator: &str) -> String {
 fn first_circle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
     let mut needed_by: Vec<Vec<usize>> = vec![Vec::new(); needs.len()];
     let mut open: Vec<usize> = needs.iter().map(Vec::len).collect();
-    for (place, others) in needs.iter().enumerate() {
+    for (vertex, others) in needs.iter().enumerate() {
         for other in others {
-            needed_by[*other].push(place);
+            needed_by[*other].push(vertex);
         }
     }
-    let mut free: Vec<usize> = (0..needs.len()).filter(|place| open[*place] == 0).collect();
-    while let Some(place) = free.pop() {
-        for waiting in &needed_by[place] {
+    let mut free: Vec<usize> = (0..needs.len()).filter(|vertex| open[*vertex] == 0).collect();
+    while let Some(vertex) = free.pop() {
+        for waiting in &needed_by[vertex] {
             open[*waiting] -= 1;
             if open[*waiting] == 0 {
                 free.push(*waiting);
             }
         }
     }
-    let mut place = open.iter().position(|count| *count > 0)?;
+    let mut vertex = open.iter().position(|count| *count > 0)?;
     let mut walked = Vec::new();
     let mut step_of: BTreeMap<usize, usize> = BTreeMap::new();
     loop {
-        if let Some(step) = step_of.insert(place, walked.len()) {
-            let mut circle = walked.split_off(step);
-            let smallest = (0..circle.len()).min_by_key(|index| circle[*index]).unwrap_or(0);
-            circle.rotate_left(smallest);
-            return Some(circle);
+        if let Some(step) = step_of.insert(vertex, walked.len()) {
+            let mut cycle = walked.split_off(step);
+            let smallest = (0..cycle.len()).min_by_key(|index| cycle[*index]).unwrap_or(0);
+            cycle.rotate_left(smallest);
+            return Some(cycle);
         }
-        walked.push(place);
-        place = *needs[place].iter().find(|other| open[**other] > 0)?;
+        walked.push(vertex);
+        vertex = *needs[vertex].iter().find(|other| open[**other] > 0)?;
     }
 }
 
@@ -81,8 +81,8 @@ mod tests {
 
     fn found(needs: &[&[usize]]) -> Vec<Vec<usize>> {
         let mut all = Vec::new();
-        circles(needs.iter().map(|list| list.to_vec()).collect(), |circle| {
-            all.push(circle.to_vec());
+        circles(needs.iter().map(|list| list.to_vec()).collect(), |cycle| {
+            all.push(cycle.to_vec());
             Heard::GoOn
         });
         all

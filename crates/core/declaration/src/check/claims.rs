@@ -1,8 +1,9 @@
-//! Checks that no two resources claim the same thing: an address or a disk in the cluster; a mount point, a
-//! port or a unit on a node.
+//! Checks that no two resources claim the same item: an address or disk (cluster-wide), or a mount point, port
+//! or systemd unit (per node).
 //!
-//! Two groups with one address would be exclusive each by itself, and together not at all. Two groups with
-//! one mount point do well on different nodes, so they are only told, and kept apart where there is room.
+//! If two groups had the same address, each would run only once, but the address could still be active twice.
+//! That is an error. Two groups with the same mount point work on different nodes, so they only get a warning
+//! and are placed apart where possible.
 
 mod claim;
 mod separate;
@@ -13,10 +14,10 @@ use crate::read::{PlacedGroup, PlacedResource};
 use claim::{Claim, claims};
 use std::collections::BTreeMap;
 
-/// Two groups, by their places in the file.
+/// Two groups, identified by their indexes in the file.
 pub(crate) type Pair = (usize, usize);
 
-/// The most resources that are remembered for one claim. No cluster keeps more groups apart from each other.
+/// The maximum number of resources tracked per claim. No cluster keeps more groups than this apart.
 const HOLDERS_MAX: usize = 8;
 
 /// A resource with a claim.
@@ -25,7 +26,7 @@ struct Holder<'g> {
     place: usize,
     group: &'g PlacedGroup,
     resource: &'g PlacedResource,
-    /// Where the claim is.
+    /// The span of the claimed value.
     span: Span,
 }
 
@@ -35,28 +36,28 @@ impl Holder<'_> {
     }
 }
 
-/// Reports what is claimed twice. The answer is those groups that should rather not share a node.
+/// Reports conflicting claims. Returns the pairs of groups that should be placed on different nodes.
 pub(super) fn check(groups: &[PlacedGroup], findings: &mut Findings<'_>) -> Vec<Pair> {
     let mut held: BTreeMap<Claim, Vec<Holder<'_>>> = BTreeMap::new();
     let mut apart = Vec::new();
-    for (place, group) in groups.iter().enumerate() {
+    for (index, group) in groups.iter().enumerate() {
         for resource in &group.resources {
             for (claim, span) in claims(resource) {
-                let holder = Holder { place, group, resource, span };
-                let rivals = claim.rivals().into_iter().filter_map(|rival| held.get(&rival)).flatten();
-                let rivals: Vec<_> =
-                    rivals.filter(|rival| separate::collide(&claim, rival, &holder)).collect();
-                if let Some(first) = rivals.first() {
-                    report(&claim, first, &holder, findings);
+                let claimant = Holder { place: index, group, resource, span };
+                let conflicts = claim.rivals().into_iter().filter_map(|key| held.get(&key)).flatten();
+                let conflicts: Vec<_> =
+                    conflicts.filter(|existing| separate::collide(&claim, existing, &claimant)).collect();
+                if let Some(first) = conflicts.first() {
+                    report(&claim, first, &claimant, findings);
                 }
                 if !claim.is_of_cluster() {
-                    let others = rivals.iter().filter(|rival| separate::may_be_kept_apart(rival, &holder));
-                    apart.extend(others.map(|rival| (rival.place, place)));
+                    let others = conflicts.iter().filter(|existing| separate::may_be_kept_apart(existing, &claimant));
+                    apart.extend(others.map(|existing| (existing.place, index)));
                 }
                 for key in claim.keys() {
-                    let holders = held.entry(key).or_default();
-                    if holders.len() < HOLDERS_MAX {
-                        holders.push(holder.clone());
+                    let claimants = held.entry(key).or_default();
+                    if claimants.len() < HOLDERS_MAX {
+                        claimants.push(claimant.clone());
                     }
                 }
             }
@@ -69,16 +70,16 @@ pub(super) fn check(groups: &[PlacedGroup], findings: &mut Findings<'_>) -> Vec<
 
 fn report(claim: &Claim, first: &Holder<'_>, second: &Holder<'_>, findings: &mut Findings<'_>) {
     let line = findings.line(&first.span);
-    let (who, other) = (second.what(), first.what());
-    let message = format!("{who} has the {claim}, which {other} (line {line}) has already");
+    let (label, other) = (second.what(), first.what());
+    let message = format!("{label} uses {claim}, which is already used by {other} (line {line})");
     if claim.is_of_cluster() {
         findings.error(&second.span, message);
     } else if first.place == second.place {
-        findings.warning(&second.span, format!("{message}: on one node they are in each other's way"));
+        findings.warning(&second.span, format!("{message}; they conflict on the same node"));
     } else {
         let message = format!(
-            "{message}: on one node they would be in each other's way, so these groups are kept on different \
-             nodes if possible"
+            "{message}; they would conflict on the same node, so the groups are placed on different nodes if \
+             possible"
         );
         findings.warning(&second.span, message);
     }

@@ -1,4 +1,4 @@
-//! Checks groups that run on several nodes, and the keys that only those may have.
+//! Checks clones, and the keys that are valid only for clones.
 
 use super::links::{Link, Links};
 use super::order::name;
@@ -8,42 +8,42 @@ use crate::read::{PlacedClones, PlacedGroup};
 use model::desired::{Exclusive, OnFail, Place};
 
 pub(super) fn check(groups: &[PlacedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
-    let is_clone = |place: usize| groups[place].policy.clones.is_some();
+    let is_clone = |index: usize| groups[index].policy.clones.is_some();
     let mut needed_by_a_clone = vec![false; groups.len()];
     let mut kept_apart = vec![false; groups.len()];
-    for (place, others) in links.start_after.iter().enumerate() {
-        for other in others.iter().filter(|_| is_clone(place)) {
+    for (index, others) in links.start_after.iter().enumerate() {
+        for other in others.iter().filter(|_| is_clone(index)) {
             needed_by_a_clone[other.to] = true;
         }
     }
     let apart = links.never_with.iter().enumerate().chain(links.anti_affinity.iter().enumerate());
-    for (place, others) in apart {
+    for (index, others) in apart {
         for other in others {
-            kept_apart[place] = true;
+            kept_apart[index] = true;
             kept_apart[other.to] = true;
         }
     }
-    for (place, group) in groups.iter().enumerate() {
+    for (index, group) in groups.iter().enumerate() {
         roles(group, findings);
         if let Some(clones) = &group.policy.clones {
             counts(group, clones, findings);
             only_one_can(group, findings);
-            follows_one(group, groups, &links.runs_with[place], findings);
+            follows_one(group, groups, &links.runs_with[index], findings);
             if let Some(span) = clones.interleave.as_ref().filter(|_| clones.value.interleave)
-                && !needed_by_a_clone[place]
+                && !needed_by_a_clone[index]
             {
                 let message = format!(
-                    "`interleave` of {} says nothing: no group that runs on several nodes too starts after it",
+                    "`interleave` of {} has no effect: no other clone starts after it",
                     group.what()
                 );
                 findings.warning(span, message);
             }
         } else if let Some(apart) = &group.policy.apart_by
             && apart.value != Place::Node
-            && !kept_apart[place]
+            && !kept_apart[index]
         {
             let message = format!(
-                "`apart_by` of {} says nothing: it runs on one node, and is kept apart from no other group",
+                "`apart_by` of {} has no effect: the group is not a clone and is not kept apart from another group",
                 group.what()
             );
             findings.warning(&apart.span, message);
@@ -55,7 +55,7 @@ fn counts(group: &PlacedGroup, clones: &PlacedClones, findings: &mut Findings<'_
     let value = clones.value;
     let owners = u32::try_from(group.possible.len()).ok().filter(|owners| *owners > 0);
     let most = [value.max, owners].into_iter().flatten().min();
-    let of_which = |most: u32| {
+    let describe_limit = |most: u32| {
         if value.max == Some(most) {
             format!("`max` is {most}")
         } else {
@@ -66,20 +66,20 @@ fn counts(group: &PlacedGroup, clones: &PlacedClones, findings: &mut Findings<'_
         && most > owners
     {
         let message =
-            format!("`max` is {most}, and {} has {owners} possible owners: no more will run", group.what());
+            format!("`max` is {most}, but {} has only {owners} possible owners", group.what());
         findings.warning(max, message);
     }
     for (key, count, span) in
         [("min", value.min, &clones.min), ("primaries", value.primaries, &clones.primaries)]
     {
         if let Some(most) = most.filter(|most| count > *most) {
-            let message = format!("`{key}` of {} is {count}, but {}", group.what(), of_which(most));
+            let message = format!("`{key}` of {} is {count}, but {}", group.what(), describe_limit(most));
             findings.error(span.as_ref().unwrap_or(&clones.span), message);
         }
     }
 }
 
-/// An address or a mounted disk on several nodes at once is the damage that a cluster is there to prevent.
+/// Rejects an address or disk in a clone. Having one active on several nodes is what a cluster must prevent.
 fn only_one_can(group: &PlacedGroup, findings: &mut Findings<'_>) {
     for resource in &group.resources {
         let Some(spec) = &resource.spec else { continue };
@@ -88,8 +88,8 @@ fn only_one_can(group: &PlacedGroup, findings: &mut Findings<'_>) {
             && spec.exclusive != Exclusive::None
         {
             let message = format!(
-                "{} is of type `{kind}`, of which one node at a time has the one there is, and {} runs on \
-                 several nodes: put it into a group of its own that `runs_with` this one",
+                "{} (type `{kind}`) can be active on only one node at a time, but {} is a clone: move the \
+                 resource to its own group that `runs_with` the clone",
                 resource.what(),
                 group.what()
             );
@@ -98,7 +98,7 @@ fn only_one_can(group: &PlacedGroup, findings: &mut Findings<'_>) {
     }
 }
 
-/// Copies that all have to be where a single thing is.
+/// Warns if a clone is colocated with a target that runs on only one node.
 fn follows_one(
     group: &PlacedGroup,
     groups: &[PlacedGroup],
@@ -109,8 +109,7 @@ fn follows_one(
     if let Some(link) = single {
         let primary = if link.primary { ":primary" } else { "" };
         let message = format!(
-            "{} has copies on several nodes, and runs with `{}{primary}`, which runs on one: it will run \
-             there alone",
+            "{} is a clone but runs with `{}{primary}`, which runs on one node: only one instance will run",
             group.what(),
             name(groups, link.to)
         );
@@ -118,20 +117,20 @@ fn follows_one(
     }
 }
 
-/// What speaks of a primary, in a group that has none.
+/// Rejects settings that refer to the primary in a group that has none.
 fn roles(group: &PlacedGroup, findings: &mut Findings<'_>) {
     if group.policy.clones.as_ref().is_some_and(|clones| clones.value.primaries > 0) {
         return;
     }
-    let why = format!("{} has no `primaries` in a `[group.clones]`", group.what());
+    let why = format!("{} has no `primaries` in `[group.clones]`", group.what());
     for rule in group.policy.rules.iter().filter(|rule| rule.at.value.primary) {
-        findings.error(&rule.at.span, format!("{} speaks of the primary, and {why}", rule.what));
+        findings.error(&rule.at.span, format!("{} refers to the primary, but {why}", rule.what));
     }
     for resource in &group.resources {
         if let Some(span) = &resource.care.on_fail
             && resource.care.value.on_fail == OnFail::Demote
         {
-            let message = format!("{} cannot be demoted when it fails: {why}", resource.what());
+            let message = format!("{} cannot be demoted on failure: {why}", resource.what());
             findings.error_with(span, message, Some("\"restart\"".to_owned()));
         }
     }

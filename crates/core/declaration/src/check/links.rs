@@ -1,7 +1,7 @@
-//! Resolves references from groups to other groups, and reports those that name no group.
+//! Resolves references between groups and reports references to unknown groups.
 //!
-//! The other checks between groups work on what is found here, where a name has become a place in the
-//! file's list of groups.
+//! The other checks between groups use the result, in which each name is replaced by the group's index in
+//! the file.
 
 use crate::findings::Findings;
 use crate::place::{At, Span};
@@ -12,15 +12,15 @@ use std::collections::BTreeMap;
 
 /// A reference from a group to another.
 pub(super) struct Link<'g> {
-    /// Which, in the file's order.
+    /// The index of the referenced group.
     pub(super) to: usize,
-    /// Only where that one is primary.
+    /// Whether the reference is to the group's primary.
     pub(super) primary: bool,
-    /// Where it is named.
+    /// The span of the reference.
     pub(super) span: &'g Span,
 }
 
-/// Everything that groups say of others, by the key and by the place of who says it.
+/// All references between groups. Each field is a configuration key, indexed by the referring group.
 #[derive(Default)]
 pub(super) struct Links<'g> {
     pub(super) anti_affinity: Vec<Vec<Link<'g>>>,
@@ -31,7 +31,7 @@ pub(super) struct Links<'g> {
     pub(super) prefer_after: Vec<Vec<Link<'g>>>,
 }
 
-/// The groups by their names.
+/// A map from group names to indexes.
 pub(super) struct Names<'g> {
     place_of: BTreeMap<&'g GroupName, usize>,
     all_known: bool,
@@ -39,27 +39,27 @@ pub(super) struct Names<'g> {
 
 impl<'g> Names<'g> {
     pub(super) fn new(groups: &'g [PlacedGroup]) -> Self {
-        let mut place_of = BTreeMap::new();
-        for (place, name) in groups.iter().enumerate().filter_map(|(at, one)| Some((at, one.name.as_ref()?)))
+        let mut index_of = BTreeMap::new();
+        for (index, name) in groups.iter().enumerate().filter_map(|(at, group)| Some((at, group.name.as_ref()?)))
         {
-            place_of.entry(&name.value).or_insert(place);
+            index_of.entry(&name.value).or_insert(index);
         }
-        Self { place_of, all_known: groups.iter().all(|group| group.name.is_some()) }
+        Self { place_of: index_of, all_known: groups.iter().all(|group| group.name.is_some()) }
     }
 
-    /// The place of a group that `who` names in `key`, or what is wrong with that.
+    /// Returns the index of the group that `referrer` names in `key`. Reports an error if there is none.
     pub(super) fn find(
         &self,
-        who: &str,
+        referrer: &str,
         key: &str,
         name: &GroupName,
         span: &Span,
         findings: &mut Findings<'_>,
     ) -> Option<usize> {
         let found = self.place_of.get(name).copied();
-        // A name that could not be read may be the one that is missing.
+        // If a group has an invalid name, the reference may be to that group.
         if found.is_none() && self.all_known {
-            let message = format!("`{key}` of {who} names `{name}`, and there is no such group in the file");
+            let message = format!("`{key}` of {referrer} refers to `{name}`, but there is no such group in the file");
             let valid = self.place_of.keys().map(|name| name.as_str());
             findings.error_near(span, message, name.as_str(), valid);
         }
@@ -67,20 +67,20 @@ impl<'g> Names<'g> {
     }
 }
 
-/// Looks up every group that is named. What a group says of itself is an error, and no link.
+/// Resolves all references. A reference from a group to itself is an error and produces no link.
 pub(super) fn links<'g>(groups: &'g [PlacedGroup], findings: &mut Findings<'_>) -> Links<'g> {
     let names = Names::new(groups);
     let mut links = Links::default();
-    for (place, group) in groups.iter().enumerate() {
-        let mut reader = Reader { names: &names, groups, group, place, findings };
+    for (index, group) in groups.iter().enumerate() {
+        let mut reader = Reader { names: &names, groups, group, place: index, findings };
         let policy = &group.policy;
         links.anti_affinity.push(reader.plain(
             "anti_affinity",
-            "keep away from itself",
+            "have anti-affinity with itself",
             &group.anti_affinity,
         ));
         links.runs_with.push(reader.targets("runs_with", "run with itself", &policy.runs_with));
-        links.never_with.push(reader.targets("never_with", "keep away from itself", &policy.never_with));
+        links.never_with.push(reader.targets("never_with", "exclude itself", &policy.never_with));
         links.near.push(reader.targets("near", "be near itself", &policy.near));
         let start_after = policy.start_after.iter().flat_map(|entry| entry.names());
         links.start_after.push(reader.targets("start_after", "start after itself", start_after));
@@ -89,7 +89,7 @@ pub(super) fn links<'g>(groups: &'g [PlacedGroup], findings: &mut Findings<'_>) 
     links
 }
 
-/// Reads the references of one group.
+/// Resolves the references of one group.
 struct Reader<'r, 'g, 't> {
     names: &'r Names<'g>,
     groups: &'g [PlacedGroup],
@@ -99,42 +99,42 @@ struct Reader<'r, 'g, 't> {
 }
 
 impl<'g> Reader<'_, 'g, '_> {
-    fn plain(&mut self, key: &str, itself: &str, named: &'g [At<GroupName>]) -> Vec<Link<'g>> {
-        named.iter().filter_map(|at| self.link(key, itself, &at.value, false, &at.span)).collect()
+    fn plain(&mut self, key: &str, self_reference: &str, named: &'g [At<GroupName>]) -> Vec<Link<'g>> {
+        named.iter().filter_map(|at| self.link(key, self_reference, &at.value, false, &at.span)).collect()
     }
 
     fn targets(
         &mut self,
         key: &str,
-        itself: &str,
+        self_reference: &str,
         named: impl IntoIterator<Item = &'g At<Target>>,
     ) -> Vec<Link<'g>> {
-        let one = |at: &'g At<Target>| self.link(key, itself, &at.value.group, at.value.primary, &at.span);
-        named.into_iter().filter_map(one).collect()
+        let resolve = |at: &'g At<Target>| self.link(key, self_reference, &at.value.group, at.value.primary, &at.span);
+        named.into_iter().filter_map(resolve).collect()
     }
 
     fn link(
         &mut self,
         key: &str,
-        itself: &str,
+        self_reference: &str,
         name: &GroupName,
         primary: bool,
         span: &'g Span,
     ) -> Option<Link<'g>> {
-        let who = self.group.what();
+        let referrer = self.group.what();
         if self.group.name.as_ref().is_some_and(|own| own.value == *name) {
-            self.findings.error(span, format!("{who} cannot {itself}"));
+            self.findings.error(span, format!("{referrer} cannot {self_reference}"));
             return None;
         }
-        let to = self.names.find(&who, key, name, span, self.findings)?;
+        let to = self.names.find(&referrer, key, name, span, self.findings)?;
         if to == self.place {
             return None;
         }
         let clones = self.groups[to].policy.clones.as_ref();
         if primary && clones.is_none_or(|clones| clones.value.primaries == 0) {
             let message = format!(
-                "`{key}` of {who} names `{name}:primary`, and group `{name}` has no primary: it would have \
-                 one with `primaries` in its `[group.clones]`"
+                "`{key}` of {referrer} refers to `{name}:primary`, but group `{name}` has no primary: set `primaries` \
+                 in its `[group.clones]`"
             );
             self.findings.error_with(span, message, Some(name.to_string()));
         }

@@ -1,10 +1,10 @@
-//! Checks that the start order of groups, and the groups that they run with, have no cycles.
+//! Checks that start ordering and colocation between groups have no cycles.
 //!
-//! Neither by itself, nor one by the other: if `db` starts after `ip`, and `ip` runs only where `db` does,
-//! then neither is ever the first. What is meant is that `db` starts after `ip` and runs with it.
+//! Cycles that mix the two are errors too: if `db` starts after `ip`, and `ip` runs only where `db` runs,
+//! neither can start first. The correct form is that `db` starts after `ip` and runs with it.
 //!
-//! Of a choice every group counts: a circle through one of them would be found by the cluster on the
-//! day on which the others are not there.
+//! Every alternative counts as an edge. Otherwise the cluster would encounter the cycle only when the other
+//! alternatives are unavailable.
 
 use super::circles::{Heard, abridged, circles, steps};
 use super::links::{Link, Links};
@@ -15,26 +15,26 @@ use std::collections::BTreeSet;
 
 pub(super) fn check(groups: &[PlacedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
     let starts: Kind<'_, '_> = (&links.start_after, "starts after");
-    let prefers: Kind<'_, '_> = (&links.prefer_after, "rather starts after");
+    let prefers: Kind<'_, '_> = (&links.prefer_after, "preferably starts after");
     let runs: Kind<'_, '_> = (&links.runs_with, "runs with");
-    let what = "these groups wait for each other in a circle";
+    let what = "start order cycle between groups";
     Teller { groups, kinds: &[starts, prefers], kinds_min: 1, what, advice: "" }.report(findings);
-    let what = "these groups run with each other in a circle";
-    let advice = "; groups that belong together are one group: put their resources into it";
+    let what = "`runs_with` cycle between groups";
+    let advice = "; put resources that belong together in one group";
     Teller { groups, kinds: &[runs], kinds_min: 1, what, advice }.report(findings);
-    let what = "none of these groups can be the first to start";
-    let advice = "; let the one that starts later run with the other, not the other way round";
+    let what = "none of these groups can start first";
+    let advice = "; set `runs_with` on the group that starts later, not on the one that starts first";
     Teller { groups, kinds: &[starts, runs], kinds_min: 2, what, advice }.report(findings);
 }
 
-/// A kind of links, with the words for a step along one.
+/// The links of one kind, and the phrase that describes such a link in messages.
 type Kind<'k, 'g> = (&'k [Vec<Link<'g>>], &'static str);
 
-/// Tells circles of some kinds of links.
+/// Reports cycles that consist of the given kinds of links.
 struct Teller<'k, 'g> {
     groups: &'g [PlacedGroup],
     kinds: &'k [Kind<'k, 'g>],
-    /// Circles of fewer kinds are told by another.
+    /// The minimum number of different kinds in a cycle. Cycles with fewer are left to another reporter.
     kinds_min: usize,
     what: &'static str,
     advice: &'static str,
@@ -42,40 +42,40 @@ struct Teller<'k, 'g> {
 
 impl Teller<'_, '_> {
     fn report(&self, findings: &mut Findings<'_>) {
-        let of = |place: usize| self.kinds.iter().flat_map(move |(links, _)| &links[place]);
-        let needs = (0..self.groups.len()).map(|place| of(place).map(|link| link.to).collect()).collect();
-        circles(needs, |circle| {
-            self.tell_one(circle, findings);
+        let links_from = |index: usize| self.kinds.iter().flat_map(move |(links, _)| &links[index]);
+        let needs = (0..self.groups.len()).map(|index| links_from(index).map(|link| link.to).collect()).collect();
+        circles(needs, |cycle| {
+            self.tell_one(cycle, findings);
             if findings.full() { Heard::Enough } else { Heard::GoOn }
         });
     }
 
-    fn tell_one(&self, circle: &[usize], findings: &mut Findings<'_>) {
-        let mut told = Vec::new();
+    fn tell_one(&self, cycle: &[usize], findings: &mut Findings<'_>) {
+        let mut edges = Vec::new();
         let mut kinds = BTreeSet::new();
         let mut first: Option<&Span> = None;
-        for (from, to) in steps(circle) {
-            let Some((span, words)) = self.step(from, to) else { continue };
+        for (from, to) in steps(cycle) {
+            let Some((span, phrase)) = self.step(from, to) else { continue };
             first = first.or(Some(span));
-            kinds.insert(words);
+            kinds.insert(phrase);
             let line = findings.line(span);
             let (one, other) = (name(self.groups, from), name(self.groups, to));
-            told.push(format!("`{one}` {words} `{other}` (line {line})"));
+            edges.push(format!("`{one}` {phrase} `{other}` (line {line})"));
         }
         if let Some(span) = first.filter(|_| kinds.len() >= self.kinds_min) {
-            findings.error(span, format!("{}: {}{}", self.what, abridged(told, ", "), self.advice));
+            findings.error(span, format!("{}: {}{}", self.what, abridged(edges, ", "), self.advice));
         }
     }
 
-    /// The link from one group to another. The first kind that has one is told.
+    /// Returns the link from one group to another. If there are several, the first kind is used.
     fn step(&self, from: usize, to: usize) -> Option<(&Span, &'static str)> {
-        self.kinds.iter().find_map(|(links, words)| {
-            links[from].iter().find(|link| link.to == to).map(|link| (link.span, *words))
+        self.kinds.iter().find_map(|(links, phrase)| {
+            links[from].iter().find(|link| link.to == to).map(|link| (link.span, *phrase))
         })
     }
 }
 
-/// A group's name, for messages.
-pub(super) fn name(groups: &[PlacedGroup], place: usize) -> &str {
-    groups[place].name.as_ref().map_or("?", |name| name.value.as_str())
+/// Returns the name of a group for messages, or `?` if it is invalid.
+pub(super) fn name(groups: &[PlacedGroup], index: usize) -> &str {
+    groups[index].name.as_ref().map_or("?", |name| name.value.as_str())
 }

@@ -1,14 +1,13 @@
-//! Groups that run on one node, because they run with each other: is there a node that may have them
-//! all, with room for them, and does none of them refuse another?
+//! Checks sets of colocated groups (`runs_with`): they need a common possible owner with enough capacity,
+//! and none of them may exclude another.
 //!
-//! What is at one node follows from what is there already. If `a` runs with `b`, and `b` runs on one
-//! node alone, then either is where the other is. If `b` runs on several, then `b` is where `a` is, and
-//! not the other way round. The same holds for a group's primary, which is where one of its copies is.
-//! So the file is a graph of things that are somewhere, in which everything that can be reached is at the
-//! same node.
+//! If `a` runs with `b` and `b` runs on a single node, each implies the other on that node. If `b` is a
+//! clone, `a` implies an instance of `b`, but not the reverse. Likewise, the primary of a clone implies an
+//! instance of that clone. These implications form a directed graph in which everything reachable from a
+//! vertex runs on the same node.
 //!
-//! What it does not see: rules, readiness, and what else is running. Those change; what is said here is
-//! so for as long as the file stands.
+//! Rules, readiness and other running groups are not considered, because they change at run time. The
+//! problems reported here persist until the configuration changes.
 
 mod capacity;
 mod graph;
@@ -21,8 +20,8 @@ use crate::read::{PlacedGroup, PlacedNode};
 use graph::Graph;
 pub(super) use graph::is_single;
 
-/// How many steps through the graph are taken in all. A file with thousands of chains of groups that run
-/// on several nodes each could ask for more; what is wrong with the rest of it, the planner says.
+/// The total work budget for graph traversal. A file with thousands of chained clones could exceed it; the
+/// remaining problems are then left to the planner to report.
 const STEPS_MAX: usize = 2_000_000;
 
 pub(super) fn check(
@@ -32,22 +31,22 @@ pub(super) fn check(
     findings: &mut Findings<'_>,
 ) {
     let mut graph = Graph::new(groups, links);
-    let mut refusals = refusal::Refusals::default();
+    let mut exclusions = refusal::Refusals::default();
     let mut owners = owners::Owners::default();
-    let room = capacity::Room::new(nodes);
+    let capacities = capacity::Room::new(nodes);
     let mut steps = STEPS_MAX;
     for start in 0..groups.len() {
-        // What is where another is has been looked at with that one.
+        // A group that is always colocated with an earlier one was already checked with it.
         if !graph.is_first(start) {
             continue;
         }
-        let here = graph.reached(start);
-        let cost = here.iter().map(|group| 1 + groups[*group].possible.len()).sum();
+        let colocated = graph.reached(start);
+        let cost = colocated.iter().map(|group| 1 + groups[*group].possible.len()).sum();
         let Some(left) = steps.checked_sub(cost) else { return };
         steps = left;
-        refusals.check(groups, links, &graph, &here, findings);
-        let common = owners.check(groups, links, &here, findings);
-        room.check(groups, &here, common.as_ref(), findings);
+        exclusions.check(groups, links, &graph, &colocated, findings);
+        let common = owners.check(groups, links, &colocated, findings);
+        capacities.check(groups, &colocated, common.as_ref(), findings);
         if findings.full() {
             return;
         }

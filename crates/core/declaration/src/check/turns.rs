@@ -1,4 +1,4 @@
-//! `one_at_a_time`: each list names groups of the file, and takes turns between at least two.
+//! Checks that each list in `one_at_a_time` names at least two groups, all of them defined in the file.
 
 use super::links::Names;
 use crate::findings::Findings;
@@ -15,14 +15,14 @@ pub(super) fn check(cluster: &PlacedCluster, groups: &[PlacedGroup], findings: &
         }
         let Some(first) = list.first() else { continue };
         if list.len() == 1 {
-            let message = format!("`one_at_a_time` lists `{}` alone, which waits for no other", first.value);
+            let message = format!("a `one_at_a_time` list needs at least two groups, not only `{}`", first.value);
             findings.error(&first.span, message);
         }
         let mut same: Vec<&GroupName> = list.iter().map(|at| &at.value).collect();
         same.sort();
         let line = findings.line(&first.span);
         if let Some(before) = listed.insert(same, line) {
-            let message = format!("`one_at_a_time` has the same list already on line {before}");
+            let message = format!("duplicate `one_at_a_time` list; first defined on line {before}");
             findings.warning(&first.span, message);
         }
     }

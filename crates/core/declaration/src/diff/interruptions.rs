@@ -1,10 +1,10 @@
-//! The resources that a change of the file interrupts, if they run.
+//! Determines which running resources a configuration change would interrupt.
 
 use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Why something that runs is stopped. What the new file still has is started again at once.
+/// The reason why a running resource is stopped. It is restarted immediately unless it was removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Cause {
     Removed,
@@ -16,17 +16,17 @@ enum Cause {
 impl Cause {
     fn text(&self) -> String {
         match self {
-            Self::Removed => "is stopped: the file has it no more".to_owned(),
+            Self::Removed => "is stopped: it was removed from the configuration".to_owned(),
             Self::Changed => "is restarted: its type or parameters change".to_owned(),
-            Self::Needs(other) => format!("is restarted: it needs {other}"),
-            Self::RunsAfter(group) => format!("is restarted: its group runs after {group}"),
+            Self::Needs(other) => format!("is restarted: it depends on {other}"),
+            Self::RunsAfter(group) => format!("is restarted: its group starts after {group}"),
         }
     }
 }
 
 type Stopped = BTreeMap<ResourceName, Cause>;
 
-/// What the cluster interrupts for a new file, a line each. Moves are not among them: `plan` tells of those.
+/// Describes each resource that the new configuration interrupts, one per line. Moves are shown by `plan` instead.
 #[must_use]
 pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
     let mut stopped: BTreeMap<&GroupName, Stopped> = BTreeMap::new();
@@ -36,46 +36,46 @@ pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
     stop_what_runs_after(before, after, &mut stopped);
     let lines = before.groups.iter().flat_map(|group| {
         let stopped = &stopped[&group.name];
-        let all = group.resources.iter().filter_map(|one| Some((one, stopped.get(&one.name)?)));
-        all.map(|(one, cause)| format!("{}/{} {}", group.name, one.name, cause.text()))
+        let all = group.resources.iter().filter_map(|resource| Some((resource, stopped.get(&resource.name)?)));
+        all.map(|(resource, cause)| format!("{}/{} {}", group.name, resource.name, cause.text()))
     });
     lines.collect()
 }
 
 fn stopped_of_group(old: &GroupSpec, new: Option<&GroupSpec>) -> Stopped {
-    let cause = |one: &ResourceSpec| {
-        let next = new.and_then(|new| new.resources.iter().find(|next| next.name == one.name));
+    let cause = |resource: &ResourceSpec| {
+        let next = new.and_then(|new| new.resources.iter().find(|next| next.name == resource.name));
         match next {
             None => Some(Cause::Removed),
-            Some(next) => (!next.runs_like(one)).then_some(Cause::Changed),
+            Some(next) => (!next.runs_like(resource)).then_some(Cause::Changed),
         }
     };
     let mut stopped: Stopped =
-        old.resources.iter().filter_map(|one| Some((one.name.clone(), cause(one)?))).collect();
+        old.resources.iter().filter_map(|resource| Some((resource.name.clone(), cause(resource)?))).collect();
     let Some(new) = new else { return stopped };
-    let ran: BTreeSet<&ResourceName> = old.resources.iter().map(|one| &one.name).collect();
+    let ran: BTreeSet<&ResourceName> = old.resources.iter().map(|resource| &resource.name).collect();
     loop {
-        let waits = |one: &&ResourceSpec| ran.contains(&one.name) && !stopped.contains_key(&one.name);
-        let next = new.resources.iter().filter(waits).find_map(|one| {
-            let needs = needed_and_stopped(new, one, &stopped)?;
-            Some((one.name.clone(), Cause::Needs(needs)))
+        let waits = |resource: &&ResourceSpec| ran.contains(&resource.name) && !stopped.contains_key(&resource.name);
+        let next = new.resources.iter().filter(waits).find_map(|resource| {
+            let needs = needed_and_stopped(new, resource, &stopped)?;
+            Some((resource.name.clone(), Cause::Needs(needs)))
         });
         let Some((name, cause)) = next else { return stopped };
         stopped.insert(name, cause);
     }
 }
 
-/// A resource without which another one does not run, and that is stopped with all its alternatives.
-fn needed_and_stopped(group: &GroupSpec, one: &ResourceSpec, stopped: &Stopped) -> Option<ResourceName> {
-    let named = one.depends_on.iter().map(|any| any.names().iter().collect::<Vec<_>>());
-    let implied = group.implied_order(one).disks.into_iter().map(|disk| vec![disk]);
+/// Returns a dependency of `resource` that is stopped together with all of its alternatives.
+fn needed_and_stopped(group: &GroupSpec, resource: &ResourceSpec, stopped: &Stopped) -> Option<ResourceName> {
+    let named = resource.depends_on.iter().map(|any| any.names().iter().collect::<Vec<_>>());
+    let implied = group.implied_order(resource).disks.into_iter().map(|disk| vec![disk]);
     let broken = named
         .chain(implied)
         .find(|any| !any.is_empty() && any.iter().all(|name| stopped.contains_key(*name)));
     broken.and_then(|any| any.first().map(|name| (*name).clone()))
 }
 
-/// A group that runs only while another one does is restarted with it.
+/// Restarts every group whose `start_after` prerequisite is interrupted, transitively.
 fn stop_what_runs_after<'b>(
     before: &'b ClusterSpec,
     after: &ClusterSpec,
@@ -88,13 +88,13 @@ fn stop_what_runs_after<'b>(
                 let is_stopped = |group| stopped.get(group).is_some_and(|stopped| !stopped.is_empty());
                 !any.names().is_empty() && any.names().iter().all(|target| is_stopped(&target.group))
             })?;
-            let goes_on = old.resources.iter().any(|one| !stopped[&old.name].contains_key(&one.name));
-            goes_on.then(|| (old, broken.names()[0].group.clone()))
+            let still_running = old.resources.iter().any(|resource| !stopped[&old.name].contains_key(&resource.name));
+            still_running.then(|| (old, broken.names()[0].group.clone()))
         });
         let Some((group, after)) = next else { return };
         let stopped = stopped.entry(&group.name).or_default();
-        for one in &group.resources {
-            stopped.entry(one.name.clone()).or_insert_with(|| Cause::RunsAfter(after.clone()));
+        for resource in &group.resources {
+            stopped.entry(resource.name.clone()).or_insert_with(|| Cause::RunsAfter(after.clone()));
         }
     }
 }

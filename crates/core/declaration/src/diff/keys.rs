@@ -1,8 +1,8 @@
 //! Lists a specification's keys and values in the file's notation.
 //!
-//! What a file leaves out is left out here too, but for the few defaults that somebody who reads a diff
-//! should see. Whatever differs between two specs has to differ here, or a change would not be told; the
-//! patterns below name every field, so that a new one cannot be forgotten.
+//! Keys with default values are omitted, except for a few that the reader of a diff should see. Every
+//! difference between two specs must produce a difference here, or the change would not be reported. The
+//! destructuring patterns below name every field so that a new field cannot be forgotten.
 
 use crate::types;
 use crate::value::Ms;
@@ -12,7 +12,7 @@ use model::desired::{
 };
 use std::fmt::Display;
 
-/// Keys with values, in the order in which they are told.
+/// Keys with their values, in display order.
 pub(super) type Keys = Vec<(String, String)>;
 
 pub(super) fn cluster_keys(spec: &ClusterSpec) -> Keys {
@@ -24,8 +24,8 @@ pub(super) fn cluster_keys(spec: &ClusterSpec) -> Keys {
     keys.extend((when != WhenNoneReady::default()).then(|| key("when_none_ready", quoted(&when.as_str()))));
     let lists: Vec<String> = spec.one_at_a_time.iter().map(|list| texts(list)).collect();
     keys.extend((!lists.is_empty()).then(|| key("one_at_a_time", bracketed(&lists))));
-    keys.extend(spec.notify.iter().map(|one| entry("notify", &one.name, notify_value(one))));
-    keys.extend(spec.checks.iter().map(|one| entry("check", &one.name, check_value(one))));
+    keys.extend(spec.notify.iter().map(|hook| entry("notify", &hook.name, notify_value(hook))));
+    keys.extend(spec.checks.iter().map(|hook| entry("check", &hook.name, check_value(hook))));
     keys
 }
 
@@ -46,8 +46,8 @@ fn check_value(CheckSpec { name: _, command, interval_ms, timeout_ms, fall, rise
     )
 }
 
-pub(super) fn type_keys(one: &TypeSpec) -> Keys {
-    vec![key("library", quoted(&one.library))]
+pub(super) fn type_keys(plugin: &TypeSpec) -> Keys {
+    vec![key("library", quoted(&plugin.library))]
 }
 
 pub(super) fn node_keys(node: &NodeSpec) -> Keys {
@@ -110,13 +110,13 @@ fn policy_keys(policy: &GroupPolicy, keys: &mut Keys) {
     };
     keys.extend(found_twice.map(|word| key("found_twice", quoted(&word))));
     keys.extend(clones.iter().flat_map(clone_keys));
-    // Rules have no names. Their order has no meaning, but it is how people count them.
+    // Rules have no names. Their order is not significant, but users refer to them by position.
     keys.extend((1..).zip(rules).map(|(number, rule)| (format!("rule {number}"), rule_text(rule))));
 }
 
 fn clone_keys(clones: &Clones) -> Keys {
     let Clones { max, min, interleave, one_by_one, primaries } = clones;
-    // The least that a section says is that there is one.
+    // Always list `min`, so that even an empty `[group.clones]` appears in the diff.
     let mut keys = vec![key("clones.min", min.to_string())];
     keys.extend(max.iter().map(|max| key("clones.max", max.to_string())));
     keys.extend((*primaries != 0).then(|| key("clones.primaries", primaries.to_string())));
@@ -125,14 +125,14 @@ fn clone_keys(clones: &Clones) -> Keys {
     keys
 }
 
-/// A rule on one line, as a table of the file.
+/// Formats a rule as an inline table.
 fn rule_text(rule: &Rule) -> String {
     let Rule { node, when, primary, then } = rule;
     let mut parts: Vec<String> = Vec::new();
     if !node.is_empty() {
-        let asked = node.iter().map(|(name, asked)| format!("{} = {}", key_text(name), quoted(asked)));
-        let asked: Vec<String> = asked.collect();
-        parts.push(format!("node = {{ {} }}", asked.join(", ")));
+        let condition = node.iter().map(|(name, condition)| format!("{} = {}", key_text(name), quoted(condition)));
+        let condition: Vec<String> = condition.collect();
+        parts.push(format!("node = {{ {} }}", condition.join(", ")));
     }
     parts.extend(when.hours.map(|(first, until)| format!("hours = \"{first:02}-{until:02}\"")));
     if !when.days.is_empty() {
@@ -202,7 +202,7 @@ fn entry(table: &str, name: &impl Display, value: String) -> (String, String) {
     (format!("{table}.{}", key_text(&name.to_string())), value)
 }
 
-/// A key as it has to be written: `db`, or `"db:primary"`.
+/// Formats a TOML key, with quotes if needed: `db` or `"db:primary"`.
 fn key_text(name: &str) -> String {
     let bare = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
     if bare { name.to_owned() } else { quoted(&name) }
@@ -220,7 +220,7 @@ fn choices<T: Display>(name: &str, entries: &[AnyOf<T>]) -> Option<(String, Stri
     let shown: Vec<String> = entries
         .iter()
         .map(|entry| match entry {
-            AnyOf::One(one) => quoted(one),
+            AnyOf::One(item) => quoted(item),
             AnyOf::Any(any) => texts(any),
         })
         .collect();

@@ -1,33 +1,33 @@
-//! A diff, for people.
+//! Formats a diff as human-readable text.
 
 use super::{Change, ChangeKind, Diff, Item, KeyChange};
 use std::fmt;
 
 impl Diff {
-    /// The diff, a line each, without control characters. Never empty: that nothing changes is
-    /// said too.
+    /// Returns the diff as lines without control characters. The result is never empty: if nothing changes,
+    /// one line states that.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         if self.changes.is_empty() {
-            let only_text = "only comments or layout changed: the cluster does the same as before";
-            let nothing = "nothing changes: the cluster has exactly this declaration already";
+            let only_text = "only comments or formatting changed; cluster behavior is unchanged";
+            let nothing = "no changes: this configuration is already applied";
             return vec![if self.text_differs { only_text } else { nothing }.to_owned()];
         }
         let mut lines: Vec<String> = self.changes.iter().flat_map(change_lines).collect();
         let removed = self.of_kind(ChangeKind::Removed);
         if removed > 0 {
-            lines.push(format!("what the file omits is removed: {removed} in all"));
+            lines.push(format!("objects that the file omits are removed: {removed} in total"));
         }
         lines
     }
 
-    /// The diff in one line, for the event that tells of it: names first, then counts.
+    /// Returns a one-line summary for an event: the first few changes by name, then a count of the rest.
     #[must_use]
     pub fn summary(&self) -> String {
         if self.changes.is_empty() {
             return self.lines().concat();
         }
-        /// More would push the rest of the message out of a log's line.
+        /// The number of changes listed by name. More would make the log line too long.
         const NAMED_MAX: usize = 5;
         let name = |change: &Change| format!("{} {}", change.item, change.kind);
         let mut named: Vec<String> = self.changes.iter().take(NAMED_MAX).map(name).collect();
@@ -85,7 +85,7 @@ fn key_line(sign: char, change: &KeyChange) -> String {
     let key = &change.key;
     match (&change.old, &change.new) {
         (None, Some(new)) => format!("{sign}   {key} = {new}"),
-        (Some(old), None) => format!("{sign}   {key} = {old} -> (left out)"),
+        (Some(old), None) => format!("{sign}   {key} = {old} -> (unset)"),
         (Some(old), Some(new)) => format!("{sign}   {key} = {old} -> {new}"),
         (None, None) => format!("{sign}   {key}"),
     }

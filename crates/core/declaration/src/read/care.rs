@@ -1,4 +1,4 @@
-//! Reads the keys of a `[[group.resource]]` that concern its health checks, its calls and its failures.
+//! Reads the policy keys of a `[[group.resource]]`: health checks, operation timeouts and failure handling.
 
 use super::Section;
 use crate::findings::Findings;
@@ -19,15 +19,15 @@ pub(super) const KEYS: [&str; 9] = [
     "offline_within",
 ];
 
-/// Between looks: from a tenth of a second (closer, and looks are all that a node does) to an hour
-/// (what is looked at less often is not watched).
+/// The allowed health check intervals: from 100 ms (below that, a node would do nothing but run checks) to
+/// one hour (above that, the resource is effectively unmonitored).
 const LOOKS_MS: RangeInclusive<u64> = 100..=3_600_000;
 
-/// To start or stop: at least the second in which a busy machine may not even have started a program;
-/// at most a day, because a group that is still starting then hangs.
+/// The allowed start and stop timeouts: at least one second, which a busy machine may need just to launch a
+/// program, and at most one day, after which an operation has clearly hung.
 const WITHIN_MS: RangeInclusive<u64> = 1_000..=86_400_000;
 
-/// The words of a resource for the planner and its monitor, with the places of those that checks look at.
+/// The policy of a resource, with the spans of the keys that later checks report on.
 #[derive(Debug, Default)]
 pub(crate) struct PlacedCare {
     pub(crate) value: ResourcePolicy,
@@ -43,18 +43,18 @@ pub(crate) struct PlacedCare {
 pub(super) fn care(section: &Section<'_>, findings: &mut Findings<'_>) -> PlacedCare {
     let words = OnFail::ALL.map(|word| (word.as_str(), word));
     let flag = |at: &Option<At<bool>>| at.as_ref().is_some_and(|at| at.value);
-    let place = |key: &str| section.get(key).map(|value| value.span());
+    let span_of = |key: &str| section.get(key).map(|value| value.span());
     let unmanaged = section.flag("unmanaged", findings);
-    let mut within = |key| section.duration(key, WITHIN_MS, findings).map(|at| at.value);
-    let (online_within_ms, offline_within_ms) = (within("online_within"), within("offline_within"));
-    let mut looks = |key| section.duration(key, LOOKS_MS, findings).map(|at| at.value);
-    let (looks_alive_ms, is_alive_ms) = (looks("looks_alive"), looks("is_alive"));
+    let mut timeout = |key| section.duration(key, WITHIN_MS, findings).map(|at| at.value);
+    let (online_within_ms, offline_within_ms) = (timeout("online_within"), timeout("offline_within"));
+    let mut interval = |key| section.duration(key, LOOKS_MS, findings).map(|at| at.value);
+    let (looks_alive_ms, is_alive_ms) = (interval("looks_alive"), interval("is_alive"));
     let value = ResourcePolicy {
         on_fail: section.one_of("on_fail", &words, findings).unwrap_or_default(),
         optional: flag(&section.flag("optional", findings)),
         restarts: section.limit("restarts", findings).map(|at| at.value),
         unmanaged: flag(&unmanaged),
-        // Of `depends_on`, which is read beside the name.
+        // The caller sets these two fields, from `depends_on` and `exclusive`.
         unordered: false,
         default_exclusive: false,
         live_migration: flag(&section.flag("live_migration", findings)),

@@ -1,14 +1,14 @@
-//! `[group.clones]`: a group that runs on several nodes.
+//! Reads `[group.clones]`, which makes a group run on several nodes.
 
 use super::{Section, keys};
 use crate::findings::Findings;
 use crate::place::{At, Span};
 use model::desired::Clones;
 
-/// The most copies that can be asked for: as many as a file may describe nodes.
+/// The maximum number of instances, equal to the maximum number of nodes in a file.
 const COPIES_MAX: i64 = crate::parse::NODES_MAX as i64;
 
-/// The section as read, with the places of what it says.
+/// The clone settings, with the spans of their values.
 pub(crate) struct PlacedClones {
     pub(crate) span: Span,
     pub(crate) min: Option<Span>,
@@ -20,7 +20,7 @@ pub(crate) struct PlacedClones {
 
 pub(super) fn clones(group: &Section<'_>, findings: &mut Findings<'_>) -> Option<PlacedClones> {
     let (table, span) = group.table("clones", "group.clones", findings)?;
-    let section = Section::new(table, span, format!("the clones of {}", group.what));
+    let section = Section::new(table, span, format!("`[group.clones]` of {}", group.what));
     section.only_keys(&keys::CLONES, findings);
     let default = Clones::default();
     let max: Option<At<u32>> = section.number("max", 1..=COPIES_MAX, findings);

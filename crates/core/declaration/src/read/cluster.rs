@@ -1,4 +1,4 @@
-//! `[cluster]`.
+//! Reads the `[cluster]` section.
 
 use super::section::checked;
 use super::{Section, keys};
@@ -9,10 +9,10 @@ use model::desired::{Profile, StallPolicy, WhenNoneReady};
 use model::{ClusterName, GroupName};
 use std::ops::RangeInclusive;
 
-/// What can be vouched for of pauses: beyond an hour nobody would wait for a takeover (`lease::Settings`).
+/// The allowed values of `assume_pause_below`. A takeover delay above an hour is impractical (`lease::Settings`).
 const PAUSE_MS: RangeInclusive<u64> = 1..=3_600_000;
 
-/// A `[cluster]` that could be read.
+/// A successfully parsed `[cluster]` section.
 pub(crate) struct PlacedCluster {
     pub(crate) name: At<ClusterName>,
     pub(crate) profile: Profile,
@@ -23,10 +23,10 @@ pub(crate) struct PlacedCluster {
     pub(crate) one_at_a_time: Vec<Vec<At<GroupName>>>,
 }
 
-/// The `[cluster]` section; `None` where an error was found.
+/// Reads the `[cluster]` section. Returns `None` only if an error was reported.
 pub(crate) fn cluster(root: &Section<'_>, findings: &mut Findings<'_>) -> Option<PlacedCluster> {
     if root.get("cluster").is_none() {
-        let message = "the section `[cluster]` is missing: expected it with the cluster's name";
+        let message = "the `[cluster]` section is missing: it is required and must contain the cluster name";
         findings.error(&(0..0), message);
     }
     let (table, span) = root.table("cluster", "cluster", findings)?;

@@ -1,4 +1,4 @@
-//! `[defaults.group]` and `[defaults.resource]`: their keys are copied into every section that lacks them.
+//! Applies `[defaults.group]` and `[defaults.resource]` to every section that does not set those keys.
 
 use super::Section;
 use crate::findings::Findings;
@@ -19,17 +19,17 @@ const OF_GROUPS: [&str; 10] = [
 
 const OF_RESOURCES: [&str; 5] = ["on_fail", "looks_alive", "is_alive", "online_within", "offline_within"];
 
-/// Copies the defaults. The copies keep their places in the text, so a mistake is reported where it was written.
+/// Copies the defaults into each section. The copies keep their spans, so an error is reported at the default.
 pub(crate) fn apply_defaults(file: &mut DeTable<'_>, findings: &mut Findings<'_>) {
     check_keys(file, findings);
     let defaults = |kind: &str| file.get("defaults")?.get_ref().get(kind)?.get_ref().as_table().cloned();
-    let (of_groups, of_resources) =
+    let (group_defaults, resource_defaults) =
         (defaults("group").unwrap_or_default(), defaults("resource").unwrap_or_default());
     for group in sections(file, "group") {
-        fill(group, &of_groups, &OF_GROUPS);
+        fill(group, &group_defaults, &OF_GROUPS);
         sections(group, "resource")
             .into_iter()
-            .for_each(|resource| fill(resource, &of_resources, &OF_RESOURCES));
+            .for_each(|resource| fill(resource, &resource_defaults, &OF_RESOURCES));
     }
 }
 

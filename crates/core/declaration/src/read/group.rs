@@ -1,4 +1,4 @@
-//! `[[group]]`.
+//! Reads the `[[group]]` sections.
 
 use super::hours::{hours, hours_meant};
 use super::keys;
@@ -14,7 +14,7 @@ use model::desired::{Failback, GroupSpec};
 use model::{GroupName, NodeName};
 use toml::de::DeValue;
 
-/// A `[[group]]`, as far as it could be read.
+/// The valid parts of a `[[group]]`, with their spans.
 pub(crate) struct PlacedGroup {
     pub(crate) span: Span,
     pub(crate) name: Option<At<GroupName>>,
@@ -23,12 +23,12 @@ pub(crate) struct PlacedGroup {
     pub(crate) anti_affinity: Vec<At<GroupName>>,
     pub(crate) policy: PlacedPolicy,
     pub(crate) resources: Vec<PlacedResource>,
-    /// `None` where an error was found.
+    /// `None` if an error was reported.
     pub(crate) spec: Option<GroupSpec>,
 }
 
 impl PlacedGroup {
-    /// How messages call it.
+    /// Returns the name of the group in messages, such as "group `web`".
     pub(crate) fn what(&self) -> String {
         self.name.as_ref().map_or("this group".to_owned(), |name| format!("group `{}`", name.value))
     }
@@ -37,7 +37,7 @@ impl PlacedGroup {
 pub(super) const KEYS: [&str; 6] =
     ["name", "description", "preferred_owners", "possible_owners", "anti_affinity", "failback"];
 
-/// The `[[group]]` sections. Their resources may be of these types besides the ones that are always there.
+/// Reads the `[[group]]` sections. `registered` lists the plug-in types that their resources may use.
 pub(crate) fn groups(
     root: &Section<'_>,
     registered: &Registered<'_>,
@@ -47,8 +47,8 @@ pub(crate) fn groups(
         && let Some(header) = findings.header_of_part(&first.span())
     {
         let message = format!(
-            "`{header}` stands above the first `[[group]]`, and belongs to one: write `[[group]]` and its `name` \
-             above it"
+            "`{header}` must belong to a group but appears before the first `[[group]]`: add `[[group]]` and \
+             its `name` above it"
         );
         findings.error(&first.span(), message);
         return Vec::new();
@@ -56,7 +56,7 @@ pub(crate) fn groups(
     let tables = root.tables("group", "group", findings);
     if let Some((_, span)) = tables.get(GROUPS_MAX) {
         let count = tables.len();
-        findings.error(span, format!("the file has {count} groups; at most {GROUPS_MAX} are accepted"));
+        findings.error(span, format!("the file has {count} groups; the maximum is {GROUPS_MAX}"));
         return Vec::new();
     }
     let mut resources_so_far = 0;
@@ -96,8 +96,8 @@ fn group(
     PlacedGroup { span, name, preferred, possible, anti_affinity, policy, resources, spec }
 }
 
-pub(super) fn values<T: Clone>(placed: &[At<T>]) -> Vec<T> {
-    placed.iter().map(|at| at.value.clone()).collect()
+pub(super) fn values<T: Clone>(located: &[At<T>]) -> Vec<T> {
+    located.iter().map(|at| at.value.clone()).collect()
 }
 
 fn failback(section: &Section<'_>, findings: &mut Findings<'_>) -> Failback {
@@ -108,7 +108,7 @@ fn failback(section: &Section<'_>, findings: &mut Findings<'_>) -> Failback {
         other => hours(other).map(|(first, until)| Failback::Window { first, until }),
     });
     if read.is_none() {
-        let (given, instead) = match value.get_ref() {
+        let (given, suggestion) = match value.get_ref() {
             DeValue::String(text) => {
                 let word = || nearest(text, ["never", "immediate"]).map(str::to_owned);
                 (format!("`{}`", quoted(text)), hours_meant(text).or_else(word))
@@ -124,7 +124,7 @@ fn failback(section: &Section<'_>, findings: &mut Findings<'_>) -> Failback {
              of the day such as \"22-04\"",
             section.what
         );
-        findings.error_with(&value.span(), message, instead);
+        findings.error_with(&value.span(), message, suggestion);
     }
     read.unwrap_or_default()
 }

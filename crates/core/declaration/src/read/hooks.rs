@@ -1,4 +1,4 @@
-//! `[[notify]]` and `[[check]]`.
+//! Reads the `[[notify]]` and `[[check]]` sections.
 
 use super::{PlacedGroup, Section};
 use crate::findings::Findings;
@@ -8,15 +8,15 @@ use model::desired::{Channel, CheckSpec, NotifySpec, Value};
 use model::{GroupName, HookName};
 use std::collections::BTreeSet;
 
-/// Of each kind. Each runs a process on every node.
+/// The maximum number of sections of each kind. Each one runs a process on every node.
 const HOOKS_MAX: usize = 64;
 
-/// The event that tells of a group's new node.
+/// The ID of the event that reports a group's new owner.
 const GROUP_OWNED: u32 = 20_901;
 
 const CHANNELS: [&str; 3] = ["command", "mail", "webhook"];
 
-/// The sections of a kind that have a name of their own.
+/// Returns the sections of one kind that have a valid name, and reports unknown keys and duplicate names.
 fn named_sections<'a>(
     root: &Section<'a>,
     kind: &str,
@@ -32,9 +32,9 @@ fn named_sections<'a>(
             continue;
         };
         if !names.insert(name.value.clone()) {
-            findings.error(&name.span, format!("a second {kind} named `{}`", name.value));
+            findings.error(&name.span, format!("duplicate {kind} `{}`", name.value));
         } else if names.len() > HOOKS_MAX {
-            findings.error(&name.span, format!("at most {HOOKS_MAX} `[[{kind}]]` are accepted"));
+            findings.error(&name.span, format!("too many `[[{kind}]]` sections; the maximum is {HOOKS_MAX}"));
         }
         sections.push((name.value, section));
     }
@@ -45,11 +45,11 @@ fn list(section: &Section<'_>, key: &str, kind: Kind, findings: &mut Findings<'_
     match kind.read(section.get(key)?) {
         Ok(Value::List(items)) => Some(items),
         Ok(_) => None,
-        Err(wrong) => {
+        Err(error) => {
             findings.error_with(
-                &wrong.span,
+                &error.span,
                 format!("`{key}` of {} must be {kind}", section.what),
-                wrong.instead,
+                error.instead,
             );
             None
         }
@@ -61,10 +61,10 @@ pub(crate) fn checks(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Che
         named_sections(root, "check", &["name", "command", "interval", "timeout", "fall", "rise"], findings);
     let check = |(name, section): (HookName, Section<'_>)| {
         if section.get("command").is_none() {
-            findings.error(&section.span, format!("{} needs a `command`: {}", section.what, Kind::Command));
+            findings.error(&section.span, format!("{} requires `command`: {}", section.what, Kind::Command));
         }
-        let [interval_ms, timeout_ms] = [("interval", 5_000), ("timeout", 10_000)].map(|(key, usual)| {
-            section.duration(key, 100..=3_600_000, findings).map_or(usual, |at| at.value)
+        let [interval_ms, timeout_ms] = [("interval", 5_000), ("timeout", 10_000)].map(|(key, default)| {
+            section.duration(key, 100..=3_600_000, findings).map_or(default, |at| at.value)
         });
         let [fall, rise] =
             ["fall", "rise"].map(|key| section.number(key, 1..=100, findings).map_or(1, |at| at.value));
@@ -100,9 +100,9 @@ pub(crate) fn notify(
                 (level, events) => (level, events.unwrap_or_default()),
             };
         let named: Vec<At<GroupName>> = section.names("groups", findings);
-        for name in named.iter().filter(|name| !known().any(|it| it == name.value.as_str())) {
+        for name in named.iter().filter(|name| !known().any(|group| group == name.value.as_str())) {
             let message = format!(
-                "`groups` of {} names `{}`, and there is no such group in the file",
+                "`groups` of {} refers to `{}`, but there is no such group in the file",
                 section.what, name.value
             );
             findings.error_near(&name.span, message, name.value.as_str(), known());
@@ -142,7 +142,7 @@ fn channel(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel
     let [(key, span)] = given.as_slice() else {
         findings.error(
             &section.span,
-            format!("{} needs exactly one of `command`, `mail` and `webhook`", section.what),
+            format!("{} requires exactly one of `command`, `mail` and `webhook`", section.what),
         );
         return None;
     };
@@ -153,11 +153,11 @@ fn channel(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Channel
         "mail" => {
             let addresses = list(section, key, Kind::Texts, findings)?;
             if !addresses.is_empty()
-                && addresses.iter().all(|it| is_plain(it) && !it.starts_with(['-', '|', '/']))
+                && addresses.iter().all(|address| is_plain(address) && !address.starts_with(['-', '|', '/']))
             {
                 return Some(Channel::Mail(addresses));
             }
-            "a list of plain addresses, such as [\"ops@example.org\"]"
+            "a list of plain email addresses, such as [\"ops@example.org\"]"
         }
         _ => {
             let url = section.text(key, findings)?.value;

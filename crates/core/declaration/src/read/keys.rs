@@ -1,7 +1,7 @@
-//! The keys of every section of the file, and to which section a key belongs.
+//! The valid keys of each section, used to detect misplaced keys.
 //!
-//! In TOML a key belongs to the header above it. A key that is written below a later header is the most
-//! frequent mistake in such files, and unknown there, or worse, taken for something else.
+//! In TOML, a key belongs to the nearest header above it. Writing a key under a later header is the most
+//! common mistake in such files. The key is then unknown or, worse, interpreted as something else.
 
 use super::resource::common_keys;
 use super::{group, placing};
@@ -28,8 +28,8 @@ pub(crate) fn of_group() -> impl Iterator<Item = &'static str> {
     group::KEYS.into_iter().chain(placing::KEYS)
 }
 
-/// Keys of a section that mean something else in a table of the administrator's own words, with that table
-/// and their section's header. Below `[node.attributes]`, `failure_domain = "a"` would be an attribute.
+/// Keys that a free-form table would silently accept, as (table, keys, header that they belong under). For
+/// example, `failure_domain = "a"` under `[node.attributes]` would define an attribute.
 const SWALLOWED: [(&str, &[&str], &str); 5] = [
     ("attributes", &["failure_domain", "fence"], "`[[node]]`"),
     ("scores", &["priority", "stickiness"], "`[[group]]`"),
@@ -38,14 +38,14 @@ const SWALLOWED: [(&str, &[&str], &str); 5] = [
     ("node", &["hours", "from", "until", "then"], "`[[group.rule]]`"),
 ];
 
-/// The header below which a key belongs that was written below the header of a table of own words.
+/// If `key` is misplaced in the free-form `table`, returns the header that it belongs under.
 pub(crate) fn swallowed_from(table: &str, key: &str) -> Option<&'static str> {
     let found = SWALLOWED.iter().find(|(name, keys, _)| *name == table && keys.contains(&key));
     found.map(|(.., header)| *header)
 }
 
-/// The headers below which this key belongs, in words; nothing if there is none, or if it says too little
-/// to tell.
+/// Returns the headers that `key` is valid under, formatted for a message. Returns `None` if there are none
+/// or the key is too generic to identify a section.
 pub(crate) fn headers_of(key: &str) -> Option<String> {
     if matches!(key, "name" | "type" | "node") {
         return None;
@@ -59,7 +59,7 @@ pub(crate) fn headers_of(key: &str) -> Option<String> {
         ("[group.clones]", CLONES.to_vec()),
         ("[[group.resource]]", common_keys().collect()),
     ];
-    let with_it = sections.iter().filter(|(_, keys)| keys.contains(&key));
-    let headers: Vec<String> = with_it.map(|(header, _)| format!("`{header}`")).collect();
+    let matching = sections.iter().filter(|(_, keys)| keys.contains(&key));
+    let headers: Vec<String> = matching.map(|(header, _)| format!("`{header}`")).collect();
     (!headers.is_empty()).then(|| headers.join(" and "))
 }

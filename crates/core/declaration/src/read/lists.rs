@@ -1,7 +1,7 @@
-//! Lists of names, and lists in which an entry may be a choice.
+//! Reads lists of names, including lists whose entries may be sets of alternatives.
 //!
-//! A name that is listed twice is doubtful; an empty list is refused, because it could be taken for
-//! "nowhere" and for "anywhere".
+//! A duplicate name is a warning. An empty list is an error, because it could mean either "nowhere" or
+//! "anywhere".
 
 use super::Section;
 use super::section::{checked, tidied};
@@ -15,10 +15,10 @@ use std::fmt::Display;
 use std::str::FromStr;
 use toml::de::DeValue;
 
-const NAMES: &str = "a list of names in quotes";
+const NAMES: &str = "a list of quoted names";
 
 impl<'a> Section<'a> {
-    /// A list of names, without those that are wrong.
+    /// Reads a list of names. Invalid entries are reported and skipped.
     pub(crate) fn names<T>(&self, key: &str, findings: &mut Findings<'_>) -> Vec<At<T>>
     where
         T: FromStr<Err: Display>,
@@ -27,13 +27,13 @@ impl<'a> Section<'a> {
         self.checked_names(key, items, NAMES, findings)
     }
 
-    /// A list of names or of lists of names: all of it, and of each entry any one. A choice of one is
-    /// none.
+    /// Reads a list whose entries are names or lists of alternatives. Every entry is required, and any one
+    /// alternative satisfies its entry. A list with a single alternative is treated as a plain name.
     pub(crate) fn choices<T>(&self, key: &str, findings: &mut Findings<'_>) -> Vec<AnyOf<At<T>>>
     where
         T: FromStr<Err: Display>,
     {
-        let expected = "a list of names in quotes, or of lists of names of which any one will do";
+        let expected = "a list of quoted names, or of lists of alternative names";
         let mut choices = Vec::new();
         let mut alone = BTreeSet::new();
         for item in self.list(key, expected, names_in::<T>, findings).unwrap_or_default() {
@@ -54,7 +54,7 @@ impl<'a> Section<'a> {
         choices
     }
 
-    /// A list of lists of names.
+    /// Reads a list of lists of names.
     pub(crate) fn lists<T>(&self, key: &str, findings: &mut Findings<'_>) -> Vec<Vec<At<T>>>
     where
         T: FromStr<Err: Display>,
@@ -69,26 +69,26 @@ impl<'a> Section<'a> {
                     lists.push(self.checked_names(key, items, NAMES, findings));
                 }
                 other => {
-                    let instead = other.as_str().and_then(names_in::<T>);
-                    self.wrong_type(key, expected, item, instead, findings);
+                    let suggestion = other.as_str().and_then(names_in::<T>);
+                    self.wrong_type(key, expected, item, suggestion, findings);
                 }
             }
         }
         lists
     }
 
-    /// The items of a list that has some. Where there is a text, `meant` is the list that it may stand for.
+    /// Returns the items of a list, and reports an empty one. If the value is a string, `suggest` proposes a list.
     pub(super) fn list(
         &self,
         key: &str,
         expected: &str,
-        meant: impl Fn(&str) -> Option<String>,
+        suggest: impl Fn(&str) -> Option<String>,
         findings: &mut Findings<'_>,
     ) -> Option<&'a [Node<'a>]> {
         let value = self.get(key)?;
         let DeValue::Array(items) = value.get_ref() else {
-            let instead = value.get_ref().as_str().and_then(meant);
-            self.wrong_type(key, expected, value, instead, findings);
+            let suggestion = value.get_ref().as_str().and_then(suggest);
+            self.wrong_type(key, expected, value, suggestion, findings);
             return None;
         };
         self.not_empty(key, value, findings);
@@ -97,7 +97,7 @@ impl<'a> Section<'a> {
 
     fn not_empty(&self, key: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
         if value.get_ref().as_array().is_some_and(|items| items.is_empty()) {
-            let message = format!("`{key}` of {} is an empty list: leave the key out instead", self.what);
+            let message = format!("`{key}` of {} must not be an empty list: omit the key instead", self.what);
             findings.error(&value.span(), message);
         }
     }
@@ -115,28 +115,28 @@ impl<'a> Section<'a> {
         let mut names = Vec::new();
         let mut seen = BTreeSet::new();
         for item in items {
-            let good = |text: &str| text.parse::<T>().is_ok();
-            if let Some(text) = self.text_in(key, item, expected, good, &mut seen, findings) {
+            let is_valid = |text: &str| text.parse::<T>().is_ok();
+            if let Some(text) = self.text_in(key, item, expected, is_valid, &mut seen, findings) {
                 names.extend(checked(&text, findings));
             }
         }
         names
     }
 
-    /// The text of an item that was not seen before. What is no text is offered as one if that would be
-    /// `good`.
+    /// Returns a list item as a string, unless it is a duplicate. For an item of another type, suggests quoting
+    /// it if the result would satisfy `is_valid`.
     pub(super) fn text_in(
         &self,
         key: &str,
         item: &'a Node<'a>,
         expected: &str,
-        good: impl Fn(&str) -> bool,
+        is_valid: impl Fn(&str) -> bool,
         seen: &mut BTreeSet<&'a str>,
         findings: &mut Findings<'_>,
     ) -> Option<At<&'a str>> {
         let Some(text) = item.get_ref().as_str() else {
-            let instead = in_quotes(item.get_ref()).filter(|text| good(text.trim_matches('"')));
-            self.wrong_type(key, expected, item, instead, findings);
+            let suggestion = in_quotes(item.get_ref()).filter(|text| is_valid(text.trim_matches('"')));
+            self.wrong_type(key, expected, item, suggestion, findings);
             return None;
         };
         if !seen.insert(text) {
@@ -147,7 +147,7 @@ impl<'a> Section<'a> {
     }
 }
 
-/// A text of names, such as `n1, n2`, as the list that it stands for.
+/// Converts a string of names such as `n1, n2` to a TOML list, for use as a suggestion.
 fn names_in<T: FromStr>(text: &str) -> Option<String> {
     let names = text.split([',', ';', ' ']).filter(|name| !name.is_empty());
     let names = names.map(tidied::<T>).collect::<Option<Vec<_>>>()?;

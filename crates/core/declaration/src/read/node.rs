@@ -1,4 +1,4 @@
-//! `[[node]]`: what rules may ask of a node, and how much of everything it has.
+//! Reads the `[[node]]` sections: attributes, capacities, failure domains and fence devices.
 
 use super::values::{Word, own_text};
 use super::{Section, keys};
@@ -10,29 +10,29 @@ use model::{AbsolutePath, NodeName};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// A `[[node]]` that could be read.
+/// A `[[node]]` section with a valid name.
 pub(crate) struct PlacedNode {
     pub(crate) name: At<NodeName>,
     pub(crate) spec: NodeSpec,
 }
 
-/// How much of something a node can have, and a group can use. So much of every group in a file, added
-/// up, still fits 64 bits; and a petabyte of memory can be said in bytes.
+/// The allowed amounts in `capacity` and `uses`. The sum over all groups in a file fits in 64 bits, and a
+/// petabyte of memory can be expressed in bytes.
 pub(super) const AMOUNT: RangeInclusive<i64> = 0..=1_000_000_000_000_000;
 
-/// The most attributes of a node. What describes a machine for placing groups is a handful.
+/// The maximum number of attributes per node. Placement rules typically need only a few.
 const ATTRIBUTES_MAX: usize = 100;
 
-/// The most things of which one node has, or one group uses, so much: the planner adds each of them up,
-/// for every group that it tries on every node.
+/// The maximum number of entries in `capacity` or `uses`. The planner sums each entry for every combination
+/// of group and node that it tries.
 pub(super) const CAPACITIES_MAX: usize = 16;
 
-/// The `[[node]]` sections, without those that have no valid name.
+/// Reads the `[[node]]` sections, skipping those without a valid name.
 pub(crate) fn nodes(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<PlacedNode> {
     let tables = root.tables("node", "node", findings);
     if let Some((_, span)) = tables.get(NODES_MAX) {
         let count = tables.len();
-        findings.error(span, format!("the file has {count} nodes; at most {NODES_MAX} are accepted"));
+        findings.error(span, format!("the file has {count} nodes; the maximum is {NODES_MAX}"));
         return Vec::new();
     }
     let sections = tables.into_iter().map(|(table, span)| Section::named(table, span, "node"));
@@ -54,12 +54,12 @@ fn node(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<PlacedNode
     Some(PlacedNode { name, spec })
 }
 
-/// Of what there is so much.
+/// Reads a table of named amounts: `capacity` of a node or `uses` of a group.
 pub(super) fn amounts(section: &Section<'_>, key: &str, findings: &mut Findings<'_>) -> Vec<(At<Word>, u64)> {
     let amounts = section.numbers(key, AMOUNT, "{ memory = 64000, cpu = 16 }", findings);
     if let Some((name, _)) = amounts.get(CAPACITIES_MAX) {
         let message =
-            format!("`{key}` of {} names more than {CAPACITIES_MAX} things, which is the most", section.what);
+            format!("`{key}` of {} has too many entries; the maximum is {CAPACITIES_MAX}", section.what);
         findings.error(&name.span, message);
     }
     amounts
@@ -70,15 +70,15 @@ fn attributes(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<St
     let Some(table) = section.small_table("attributes", example, findings) else { return BTreeMap::new() };
     let entries = table.entries();
     if let Some((name, _)) = entries.get(ATTRIBUTES_MAX) {
-        let message = format!("{} has more than {ATTRIBUTES_MAX} entries, which is the most", table.what);
+        let message = format!("{} has too many entries; the maximum is {ATTRIBUTES_MAX}", table.what);
         findings.error(&name.span, message);
         return BTreeMap::new();
     }
     let mut attributes = BTreeMap::new();
     for (name, value) in entries {
-        let what = format!("the attribute `{}` of {}", quoted(name.value), section.what);
-        let text = own_text(value, &what, findings);
-        let text = text.filter(|text| can_be_asked_for(text, &what, findings));
+        let label = format!("attribute `{}` of {}", quoted(name.value), section.what);
+        let text = own_text(value, &label, findings);
+        let text = text.filter(|text| can_be_asked_for(text, &label, findings));
         if let (Some(name), Some(text)) = (super::section::checked::<Word>(&name, findings), text) {
             attributes.insert(name.value.0, text.value);
         }
@@ -86,17 +86,16 @@ fn attributes(section: &Section<'_>, findings: &mut Findings<'_>) -> BTreeMap<St
     attributes
 }
 
-/// Rules have words that compare; a value that looks like one of them could not be asked for.
-fn can_be_asked_for(text: &At<String>, what: &str, findings: &mut Findings<'_>) -> bool {
-    let good = text.value.parse() == Ok(Condition::Is(text.value.clone()));
-    if !good {
+/// Rejects an attribute value that a rule would parse as an operator, so that no rule could match it.
+fn can_be_asked_for(text: &At<String>, label: &str, findings: &mut Findings<'_>) -> bool {
+    let is_valid = text.value.parse() == Ok(Condition::Is(text.value.clone()));
+    if !is_valid {
         let message = format!(
-            "{what} cannot be `{}`, because no rule could ask for it: expected a text that is not empty, \
-             neither begins nor ends with a space, is not `set` or `not set`, and does not begin with `!`, \
-             `=`, `<` or `>`",
+            "{label} cannot be `{}`, because no rule could match it: the value must not be empty, begin or end \
+             with a space, be `set` or `not set`, or begin with `!`, `=`, `<` or `>`",
             quoted(&text.value)
         );
         findings.error(&text.span, message);
     }
-    good
+    is_valid
 }

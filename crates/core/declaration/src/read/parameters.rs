@@ -1,6 +1,6 @@
-//! The parameters of a resource: those of a built-in type stand in the resource itself and are
-//! checked by the type's table; those of an agent, a unit or a plug-in stand in a section of their
-//! own, are free, and are checked by what the type says of itself.
+//! Reads resource parameters. Those of a built-in type are keys of the resource itself and are validated
+//! against the type's table. Those of an agent or plug-in are in `[group.resource.parameters]`, are free-form,
+//! and are validated later against the type's metadata. systemd units have no parameters.
 
 use super::keys;
 use super::resource::common_keys;
@@ -17,10 +17,10 @@ use model::{AbsolutePath, Network, TypeName};
 use std::net::{IpAddr, SocketAddr};
 use toml::de::DeValue;
 
-/// Parameters with the places of their values.
+/// Parameters with the spans of their values.
 pub(super) type Parameters = Vec<(String, At<Value>)>;
 
-/// Parameters with the places of their names too.
+/// Free-form parameters with the spans of their names and values.
 pub(crate) type Free = Vec<(At<String>, At<Value>)>;
 
 pub(super) fn of_builtin(
@@ -30,23 +30,23 @@ pub(super) fn of_builtin(
 ) -> Parameters {
     let own = kind.parameters.iter().map(|parameter| parameter.name);
     let known: Vec<&str> = common_keys().chain(own).collect();
-    let what = format!("{}, which is of type `{}`", section.what, kind.name);
+    let label = format!("{} (type `{}`)", section.what, kind.name);
     if let Some((key, _)) = section.entries().into_iter().find(|(key, _)| key.value == "parameters") {
-        // What lies in it is not missing, but in the wrong place.
+        // The parameters are misplaced, so do not also report them as missing.
         let message = format!(
-            "{what}, has no `[group.resource.parameters]`: the parameters of a built-in type stand beside \
-             `type`. Leave this header out"
+            "{label} cannot have `[group.resource.parameters]`: the parameters of a built-in type belong next to \
+             `type`; remove this header"
         );
         findings.error(&key.span, message);
         return Vec::new();
     }
-    section.only_keys_of(&what, &known, findings);
+    section.only_keys_of(&label, &known, findings);
     let mut parameters = Vec::new();
     for parameter in kind.parameters {
         match section.get(parameter.name).map(|value| (value, read(parameter, value))) {
             None if parameter.required => {
                 let (name, kind) = (parameter.name, parameter.kind);
-                findings.error(&section.span, format!("{what}, lacks `{name}`: expected {kind}"));
+                findings.error(&section.span, format!("{label} is missing `{name}`: expected {kind}"));
             }
             None => {}
             Some((value, Ok(read))) => {
@@ -55,10 +55,10 @@ pub(super) fn of_builtin(
                 }
                 parameters.push((parameter.name.to_owned(), At { value: read, span: value.span() }));
             }
-            Some((_, Err(wrong))) => {
-                let (name, what) = (parameter.name, parameter.kind);
-                let message = format!("`{name}` of {} must be {what}, not {}", section.what, wrong.found);
-                findings.error_with(&wrong.span, message, wrong.instead);
+            Some((_, Err(error))) => {
+                let (name, expected) = (parameter.name, parameter.kind);
+                let message = format!("`{name}` of {} must be {expected}, not {}", section.what, error.found);
+                findings.error_with(&error.span, message, error.instead);
             }
         }
     }
@@ -66,10 +66,10 @@ pub(super) fn of_builtin(
     parameters
 }
 
-/// Texts in which spaces at the ends may be meant: what is looked for in an answer.
+/// Parameters in which leading or trailing spaces may be intentional: text to search for in a response.
 const VERBATIM: [&str; 1] = ["health_text"];
 
-/// The value of a parameter. A disk may be called as in `fstab`.
+/// Reads the value of a parameter. A `device` may also use `fstab` notation.
 fn read(parameter: &Parameter, value: &Node<'_>) -> Result<Value, Wrong> {
     let device = value.get_ref().as_str().filter(|_| parameter.name == "device").and_then(device_path);
     match device.filter(|path| path.parse::<AbsolutePath>().is_ok()) {
@@ -78,12 +78,12 @@ fn read(parameter: &Parameter, value: &Node<'_>) -> Result<Value, Wrong> {
     }
 }
 
-/// Reports a text that has something around it or in it that nobody sees.
-fn only_visible(name: &str, what: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
+/// Reports an error if a string has leading or trailing whitespace or contains invisible characters.
+fn only_visible(name: &str, label: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
     if let Some(text) = value.get_ref().as_str()
         && let Some(unseen) = unseen(text)
     {
-        let message = format!("`{}` of {what} {unseen}: `{}`", quoted(name), quoted(text));
+        let message = format!("`{}` of {label} {unseen}: `{}`", quoted(name), quoted(text));
         findings.error_with(&value.span(), message, Some(visible(text)).filter(|text| !text.is_empty()));
     }
 }
@@ -94,7 +94,7 @@ fn exactly_one(section: &Section<'_>, kind: &ResourceType, findings: &mut Findin
     if !kind.exactly_one.is_empty() && given.len() != 1 {
         let found = if given.is_empty() { "none".to_owned() } else { given.join(" and ") };
         let message = format!(
-            "{}, which is of type `{}`, needs exactly one of {}; it has {found}",
+            "{} (type `{}`) requires exactly one of {}, but has {found}",
             section.what,
             kind.name,
             kind.exactly_one.join(", ")
@@ -118,8 +118,8 @@ pub(super) fn of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Fi
         }
         if !is_parameter_name(key.value) {
             let message = format!(
-                "`{}` is not the name of a parameter: expected 1 to 64 letters, digits and `_`, `-` or `.`, \
-                 not beginning with a digit",
+                "invalid parameter name `{}`: expected 1 to 64 letters, digits, `_`, `-` or `.`, not beginning \
+                 with a digit",
                 quoted(key.value)
             );
             findings.error(&key.span, message);
@@ -130,57 +130,57 @@ pub(super) fn of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Fi
                 let name = At { value: key.value.to_owned(), span: key.span };
                 parameters.push((name, At { value: read, span: value.span() }));
             }
-            Err((at, instead)) => {
+            Err((at, suggestion)) => {
                 let message = format!(
-                    "`{}` of {} must be a text, a whole number, true, false, or a list of texts, not {}",
+                    "`{}` of {} must be a string, a whole number, true, false, or a list of strings, not {}",
                     quoted(key.value),
                     free.what,
                     kind_of(at.get_ref())
                 );
-                findings.error_with(&at.span(), message, instead);
+                findings.error_with(&at.span(), message, suggestion);
             }
         }
     }
     parameters
 }
 
-/// Reports a key of the resource that stands among the parameters of its agent.
-pub(crate) fn below_parameters(what: &str, key: &At<String>, findings: &mut Findings<'_>) {
+/// Reports a resource key that is misplaced among the agent's parameters.
+pub(crate) fn below_parameters(label: &str, key: &At<String>, findings: &mut Findings<'_>) {
     let statement = findings.statement(&key.span);
     let message = format!(
-        "`{}` of {what} stands below `[group.resource.parameters]`, and is no parameter: write `{statement}` \
-         above that header, beside `type`",
+        "`{}` of {label} is not a parameter but appears under `[group.resource.parameters]`: move `{statement}` \
+         above that header, next to `type`",
         quoted(&key.value)
     );
     findings.error(&key.span, message);
 }
 
-fn parameter_of_unit(what: &str, key: &At<String>, findings: &mut Findings<'_>) {
+fn parameter_of_unit(label: &str, key: &At<String>, findings: &mut Findings<'_>) {
     if common_keys().any(|common| common == key.value) {
-        return below_parameters(what, key, findings);
+        return below_parameters(label, key, findings);
     }
     let message = format!(
-        "`{}` cannot be a parameter of {what}: a unit has none; its settings are in the unit's own file",
+        "`{}` cannot be a parameter of {label}: systemd units have no parameters; configure the unit in its unit file",
         quoted(&key.value)
     );
     findings.error(&key.span, message);
 }
 
-/// Reports what stands beside `type` and is no key of a resource: mostly a parameter of its agent.
+/// Reports unknown keys in the section of an agent resource. These are usually misplaced agent parameters.
 fn only_keys_of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
-    let what = format!("{}, which is of type `{kind}`", section.what);
+    let label = format!("{} (type `{kind}`)", section.what);
     let known: Vec<&str> = common_keys().chain(["parameters"]).collect();
     for (key, _) in section.entries().into_iter().filter(|(key, _)| !known.contains(&key.value)) {
         if keys::of_group().any(|of_group| of_group == key.value) {
-            wrong_header(&what, &key, "`[[group]]`", findings);
+            wrong_header(&label, &key, "`[[group]]`", findings);
         } else if nearest(key.value, section.without(&known)).is_some()
             || kind.as_str().starts_with("systemd:")
         {
-            section.unknown_key(&what, &key, &known, findings);
+            section.unknown_key(&label, &key, &known, findings);
         } else {
             let message = format!(
-                "`{}` is no key of {what}: if it is a parameter of that type, it stands below \
-                 `[group.resource.parameters]`, after every other key of the resource",
+                "unknown key `{}` in {label}: if it is a parameter of that type, move it under \
+                 `[group.resource.parameters]`, after all other keys of the resource",
                 quoted(key.value)
             );
             findings.error(&key.span, message);
@@ -188,18 +188,18 @@ fn only_keys_of_agent(section: &Section<'_>, kind: &TypeName, findings: &mut Fin
     }
 }
 
-/// Reports texts for an agent that have something around them that nobody sees. In a path or an address
-/// it cannot be meant; of anything else only the agent knows.
-fn free_texts_are_visible(key: &At<&str>, what: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
+/// Reports invisible characters in the value of an agent parameter. In a path or address they are an error.
+/// Elsewhere they are a warning, because only the agent knows whether they are intended.
+fn free_texts_are_visible(key: &At<&str>, label: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
     let items = value.get_ref().as_array().map_or(std::slice::from_ref(value), |items| items.as_ref());
     for item in items {
         let Some(text) = item.get_ref().as_str() else { continue };
-        let (meant, Some(unseen)) = (visible(text), unseen(text)) else { continue };
-        if is_path_or_address(&meant) {
-            only_visible(key.value, what, item, findings);
-        } else if !meant.is_empty() && !text.contains('\n') {
-            let message = format!("`{}` of {what} {unseen}: `{}`", quoted(key.value), quoted(text));
-            findings.warning_with(&item.span(), message, Some(meant));
+        let (stripped, Some(unseen)) = (visible(text), unseen(text)) else { continue };
+        if is_path_or_address(&stripped) {
+            only_visible(key.value, label, item, findings);
+        } else if !stripped.is_empty() && !text.contains('\n') {
+            let message = format!("`{}` of {label} {unseen}: `{}`", quoted(key.value), quoted(text));
+            findings.warning_with(&item.span(), message, Some(stripped));
         }
     }
 }
@@ -211,7 +211,7 @@ fn is_path_or_address(text: &str) -> bool {
     is_path || is_url || is_address || text.parse::<Network>().is_ok() || device_path(text).is_some()
 }
 
-/// The name becomes a part of an environment variable's name for the agent.
+/// Validates a parameter name, which becomes part of the name of an environment variable for the agent.
 fn is_parameter_name(name: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     (1..=64).contains(&name.len())
@@ -219,7 +219,7 @@ fn is_parameter_name(name: &str) -> bool {
         && name.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic() || byte == b'_')
 }
 
-/// The value of a free parameter, or the value that is none and what to write instead.
+/// Reads the value of a free-form parameter. On failure, returns the invalid value and a suggested replacement.
 fn free_value<'a>(value: &'a Node<'a>) -> Result<Value, (&'a Node<'a>, Option<String>)> {
     let text = |node: &'a Node<'a>| match node.get_ref() {
         DeValue::String(text) if !text.contains('\0') => Ok(text.as_ref().to_owned()),

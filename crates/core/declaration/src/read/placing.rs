@@ -1,4 +1,4 @@
-//! Reads the keys of a `[[group]]` that say where and when it runs, beside its owners and failback.
+//! Reads the policy keys of a `[[group]]` that control where and when it runs, except its owners and failback.
 
 use super::group::values;
 use super::node::amounts;
@@ -31,7 +31,7 @@ pub(super) const KEYS: [&str; 17] = [
     "resource",
 ];
 
-/// The words of a group for the planner: what they mean, and the places of those that checks look at.
+/// The policy of a group, with the spans of the keys that later checks report on.
 pub(crate) struct PlacedPolicy {
     pub(crate) value: GroupPolicy,
     pub(crate) scores: Vec<At<NodeName>>,
@@ -48,7 +48,7 @@ pub(crate) struct PlacedPolicy {
 
 const SCORES: RangeInclusive<i64> = -(SCORE_MAX as i64)..=SCORE_MAX as i64;
 
-/// Less than nothing would send a group away from wherever it is, for ever.
+/// Negative stickiness is not allowed: it would make a group leave its current node again and again.
 const STICKINESS: RangeInclusive<i64> = 0..=SCORE_MAX as i64;
 
 pub(super) fn placing(section: &Section<'_>, findings: &mut Findings<'_>) -> PlacedPolicy {
@@ -56,7 +56,7 @@ pub(super) fn placing(section: &Section<'_>, findings: &mut Findings<'_>) -> Pla
         section.numbers("scores", SCORES, "{ n1 = 100, n2 = -50 }", findings);
     let near: Vec<(At<Target>, Score)> =
         section.numbers("near", SCORES, "{ db = 100, \"cache:primary\" = -50 }", findings);
-    let mut placed = PlacedPolicy {
+    let mut located = PlacedPolicy {
         value: rest(section, findings),
         rules: rules(section, findings),
         runs_with: section.names("runs_with", findings),
@@ -69,31 +69,31 @@ pub(super) fn placing(section: &Section<'_>, findings: &mut Findings<'_>) -> Pla
         scores: scores.iter().map(|(node, _)| node.clone()).collect(),
         near: near.iter().map(|(target, _)| target.clone()).collect(),
     };
-    placed.value = GroupPolicy {
+    located.value = GroupPolicy {
         scores: scores.into_iter().map(|(node, score)| (node.value, score)).collect(),
         near: near.into_iter().map(|(target, score)| (target.value, score)).collect(),
-        rules: placed.rules.iter().map(|rule| rule.at.value.clone()).collect(),
-        runs_with: values(&placed.runs_with),
-        never_with: values(&placed.never_with),
-        apart_by: placed.apart_by.as_ref().map(|at| at.value).unwrap_or_default(),
-        start_after: placed.start_after.iter().map(choice).collect(),
-        prefer_after: values(&placed.prefer_after),
-        uses: placed.uses.iter().map(|(name, amount)| (name.value.0.clone(), *amount)).collect(),
-        clones: placed.clones.as_ref().map(|clones| clones.value),
-        ..placed.value
+        rules: located.rules.iter().map(|rule| rule.at.value.clone()).collect(),
+        runs_with: values(&located.runs_with),
+        never_with: values(&located.never_with),
+        apart_by: located.apart_by.as_ref().map(|at| at.value).unwrap_or_default(),
+        start_after: located.start_after.iter().map(choice).collect(),
+        prefer_after: values(&located.prefer_after),
+        uses: located.uses.iter().map(|(name, amount)| (name.value.0.clone(), *amount)).collect(),
+        clones: located.clones.as_ref().map(|clones| clones.value),
+        ..located.value
     };
-    placed
+    located
 }
 
-/// An entry of a list of choices, without its places.
-pub(super) fn choice<T: Clone>(placed: &AnyOf<At<T>>) -> AnyOf<T> {
-    match placed {
-        AnyOf::One(one) => AnyOf::One(one.value.clone()),
+/// Removes the spans from a list entry and its alternatives.
+pub(super) fn choice<T: Clone>(located: &AnyOf<At<T>>) -> AnyOf<T> {
+    match located {
+        AnyOf::One(item) => AnyOf::One(item.value.clone()),
         AnyOf::Any(any) => AnyOf::Any(values(any)),
     }
 }
 
-/// What no check looks at.
+/// Reads the keys whose spans no later check needs.
 fn rest(section: &Section<'_>, findings: &mut Findings<'_>) -> GroupPolicy {
     let found_twice = [
         ("stop_all", FoundTwice::StopAll),

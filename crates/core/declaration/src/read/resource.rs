@@ -1,4 +1,4 @@
-//! `[[group.resource]]`.
+//! Reads the `[[group.resource]]` sections.
 
 use super::care::{self, PlacedCare, care};
 use super::parameters::{self, Free, Parameters};
@@ -15,48 +15,48 @@ use model::desired::{AnyOf, Exclusive, ResourceSpec, Value};
 use model::{ResourceName, TypeName};
 use std::collections::BTreeSet;
 
-/// A `[[group.resource]]`, as far as it could be read.
+/// The valid parts of a `[[group.resource]]`, with their spans.
 pub(crate) struct PlacedResource {
-    /// Its header.
+    /// The span of the section header.
     pub(crate) span: Span,
     pub(crate) name: Option<At<ResourceName>>,
     pub(crate) depends_on: Vec<AnyOf<At<ResourceName>>>,
     pub(crate) care: PlacedCare,
-    /// Its parameters with the places of their values.
+    /// The parameters with the spans of their values.
     pub(crate) parameters: Vec<(String, At<Value>)>,
-    /// Of a type that this crate knows nothing of.
+    /// Present if the type is not built in.
     pub(crate) agent: Option<PlacedAgent>,
-    /// `None` where an error was found.
+    /// `None` if an error was reported.
     pub(crate) spec: Option<ResourceSpec>,
 }
 
 impl PlacedResource {
-    /// How messages call it.
+    /// Returns the name of the resource in messages, such as "resource `ip`".
     pub(crate) fn what(&self) -> String {
         self.name.as_ref().map_or("this resource".to_owned(), |name| format!("resource `{}`", name.value))
     }
 }
 
-/// The parts of a resource that only its type can check.
+/// The parts of a resource that can be validated only with the metadata of its type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PlacedAgent {
-    /// How messages call the resource.
+    /// The name of the resource in messages.
     pub(crate) what: String,
     pub(crate) kind: At<TypeName>,
     pub(crate) parameters: Free,
-    /// Where the file says that it can be handed over while it runs.
+    /// The span of `live_migration`, if it is enabled.
     pub(crate) live_migration: Option<Span>,
 }
 
-/// Keys of every resource, whatever its type. No built-in type has a parameter of such a name.
+/// Returns the keys that every resource has. No built-in type has a parameter with one of these names.
 pub(crate) fn common_keys() -> impl Iterator<Item = &'static str> {
     ["name", "type", "depends_on", "exclusive"].into_iter().chain(care::KEYS)
 }
 
-/// The types that the file registers.
+/// The plug-in types that the file registers.
 pub(crate) type Registered<'a> = BTreeSet<&'a TypeName>;
 
-/// The resources of a group.
+/// Reads the resources of a group. `so_far` counts the resources of the whole file.
 pub(crate) fn resources(
     group: &Section<'_>,
     registered: &Registered<'_>,
@@ -64,28 +64,29 @@ pub(crate) fn resources(
     findings: &mut Findings<'_>,
 ) -> Vec<PlacedResource> {
     let tables = group.tables("resource", "group.resource", findings);
-    let room = RESOURCES_MAX - *so_far;
-    *so_far += tables.len().min(room);
-    if let Some((_, span)) = tables.get(room) {
-        findings.error(span, format!("the file has more than {RESOURCES_MAX} resources, which is the most"));
+    let remaining = RESOURCES_MAX - *so_far;
+    *so_far += tables.len().min(remaining);
+    if let Some((_, span)) = tables.get(remaining) {
+        findings.error(span, format!("the file has too many resources; the maximum is {RESOURCES_MAX}"));
     }
-    let sections = tables.into_iter().take(room).map(|(table, span)| Section::named(table, span, "resource"));
+    let sections = tables.into_iter().take(remaining).map(|(table, span)| Section::named(table, span, "resource"));
     sections.map(|section| resource(&section, registered, findings)).collect()
 }
 
-/// Warns where `exclusive = "none"` is said of a type of which two running copies do harm.
+/// Warns if `exclusive = "none"` is set for a type that is unsafe to run on two nodes at once.
 fn warn_of_two_copies(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
     if matches!(kind.as_str(), "ip-address" | "physical-disk") {
         let message = format!(
-            "exclusive = \"none\" says that two running copies of {} do no harm, which is not so for \
-             a resource of type `{kind}`",
+            "exclusive = \"none\" declares that {} can safely run on two nodes at once, which is not true for \
+             type `{kind}`",
             section.what
         );
         findings.warning(&section.span, message);
     }
 }
 
-/// Warns if a resource that writes to disks has `exclusive = "gate"`. It is no error, because earlier versions accepted it.
+/// Warns if a resource that writes to disks has `exclusive = "gate"`. This is not an error, because earlier
+/// versions accepted it.
 fn warn_of_unsafe_gate(section: &Section<'_>, spec: Option<&ResourceSpec>, findings: &mut Findings<'_>) {
     if let Some((problem, value)) = spec.and_then(ResourceSpec::unsafe_gate).zip(section.get("exclusive")) {
         findings.warning(&value.span(), format!("RISK OF DATA CORRUPTION in {}: {problem}", section.what));
@@ -116,9 +117,9 @@ fn resource(
             None => {
                 let free = parameters::of_agent(section, &kind.value, findings);
                 let bare = free.iter().map(|(name, value)| (name.value.clone(), value.clone())).collect();
-                let what = section.what.clone();
+                let label = section.what.clone();
                 let live_migration = care.live_migration.clone().filter(|_| care.value.live_migration);
-                let agent = PlacedAgent { what, kind: kind.clone(), parameters: free, live_migration };
+                let agent = PlacedAgent { what: label, kind: kind.clone(), parameters: free, live_migration };
                 (Some(bare), Some(agent))
             }
         },
@@ -142,8 +143,8 @@ fn resource(
     PlacedResource { span: section.span.clone(), name, depends_on, care, parameters, agent, spec }
 }
 
-/// A type that exists: a built-in one, one that the file registers, an agent's or a unit's. Whether it
-/// is installed is each node's to find out.
+/// Validates a type name: it must be built in, registered in the file, an OCF agent or a systemd unit. Each node
+/// determines later whether the type is installed.
 fn existing_type(
     given: &At<&str>,
     registered: &Registered<'_>,
@@ -158,25 +159,25 @@ fn existing_type(
     if kind.is_none() {
         let builtin = types::types().iter().map(|known| known.name);
         let words: Vec<&str> = builtin.chain(registered.iter().map(|known| known.as_str())).collect();
-        let instead = type_meant(given.value).filter(|meant| TypeName::new(meant.as_str()).is_ok());
+        let suggestion = type_meant(given.value).filter(|candidate| TypeName::new(candidate.as_str()).is_ok());
         let near = || nearest(&visible(given.value), words.iter().copied()).map(str::to_owned);
         let unseen = unseen(given.value).map(|unseen| format!(", which {unseen}"));
         let message = format!(
-            "unknown resource type `{}`{}; expected `ocf:PROVIDER:AGENT`, `systemd:UNIT`, one that a `[[type]]` \
-             of the file registers, or one of: {}",
+            "unknown resource type `{}`{}; expected `ocf:PROVIDER:AGENT`, `systemd:UNIT`, a type registered \
+             with `[[type]]`, or one of: {}",
             quoted(given.value),
             unseen.unwrap_or_default(),
             words.join(", ")
         );
-        let instead = if findings.full() { None } else { instead.or_else(near) };
-        findings.error_with(&given.span, message, instead);
+        let suggestion = if findings.full() { None } else { suggestion.or_else(near) };
+        findings.error_with(&given.span, message, suggestion);
     }
     kind
 }
 
-/// The agent or unit that a text stands for in the spelling of another program, or without its class.
+/// Suggests the agent or unit for a name that uses another program's notation or omits the class prefix.
 fn type_meant(given: &str) -> Option<String> {
-    // Comparing costs the length, and no type has such a name.
+    // Matching takes time proportional to the length, and no type name is this long.
     let given = Some(visible(given)).filter(|given| given.len() <= 200)?.replace("::", ":");
     let unit = |name: &str| format!("systemd:{name}");
     match given.split(':').collect::<Vec<_>>().as_slice() {

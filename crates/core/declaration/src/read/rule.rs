@@ -1,4 +1,4 @@
-//! `[[group.rule]]`.
+//! Reads the `[[group.rule]]` sections.
 
 use super::hours::{hours, hours_meant};
 use super::section::checked;
@@ -14,23 +14,23 @@ use model::desired::{Condition, Date, Day, Effect, Rule, SCORE_MAX, When};
 use std::collections::{BTreeMap, BTreeSet};
 use toml::de::DeValue;
 
-/// The most rules of a group. Each is asked of every node whenever the group is placed; and nobody
-/// understands a hundred of them together.
+/// The maximum number of rules per group. Each rule is evaluated for every node whenever the group is placed,
+/// and more rules than this are unmanageable.
 const RULES_MAX: usize = 100;
 
-/// A rule, with the places of the attributes that it asks for.
+/// A rule, with the spans of the attribute names that it tests.
 pub(crate) struct PlacedRule {
     pub(crate) at: At<Rule>,
-    /// How messages call it.
+    /// The name of the rule in messages.
     pub(crate) what: String,
     pub(crate) attributes: Vec<At<String>>,
 }
 
-/// The rules of a group, as far as they could be read.
+/// Reads the rules of a group, skipping invalid ones.
 pub(super) fn rules(group: &Section<'_>, findings: &mut Findings<'_>) -> Vec<PlacedRule> {
     let tables = group.tables("rule", "group.rule", findings);
     if let Some((_, span)) = tables.get(RULES_MAX) {
-        let message = format!("{} has more than {RULES_MAX} rules, which is the most", group.what);
+        let message = format!("{} has too many rules; the maximum is {RULES_MAX}", group.what);
         findings.error(span, message);
         return Vec::new();
     }
@@ -42,7 +42,7 @@ pub(super) fn rules(group: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Pla
     rules
 }
 
-/// `None` where an error was found: the rest of it would say something else.
+/// Reads one rule. Returns `None` after any error, because a partial rule would have a different meaning.
 fn rule(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<PlacedRule> {
     let errors_before = findings.error_count();
     section.only_keys(&keys::RULE, findings);
@@ -51,7 +51,7 @@ fn rule(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<PlacedRule
     let primary = section.flag("primary", findings).is_some_and(|at| at.value);
     let then = effect(section, findings);
     let attributes = conditions.iter().map(|(name, _)| name.clone()).collect();
-    let node: BTreeMap<_, _> = conditions.into_iter().map(|(name, asked)| (name.value, asked)).collect();
+    let node: BTreeMap<_, _> = conditions.into_iter().map(|(name, condition)| (name.value, condition)).collect();
     let rule = Rule { node, when, primary, then: then? };
     (findings.error_count() == errors_before).then(|| PlacedRule {
         at: At { value: rule, span: section.span.clone() },
@@ -65,18 +65,18 @@ fn conditions(section: &Section<'_>, findings: &mut Findings<'_>) -> Vec<(At<Str
     let Some(table) = section.small_table("node", example, findings) else { return Vec::new() };
     let mut conditions = Vec::new();
     for (name, value) in table.entries() {
-        let what = format!("what {} asks of `{}`", section.what, quoted(name.value));
-        let asked = own_text(value, &what, findings).and_then(|text| match text.value.parse::<Condition>() {
-            Ok(asked) => Some(asked),
+        let label = format!("the condition on `{}` in {}", quoted(name.value), section.what);
+        let condition = own_text(value, &label, findings).and_then(|text| match text.value.parse::<Condition>() {
+            Ok(condition) => Some(condition),
             Err(error) => {
                 findings.error(&text.span, error.to_string());
                 None
             }
         });
         let name = checked::<Word>(&name, findings);
-        conditions.extend(name.zip(asked).map(|(name, asked)| {
+        conditions.extend(name.zip(condition).map(|(name, condition)| {
             let name = At { value: name.value.0, span: name.span };
-            (name, asked)
+            (name, condition)
         }));
     }
     conditions
@@ -121,27 +121,27 @@ fn days(section: &Section<'_>, findings: &mut Findings<'_>) -> Vec<Day> {
             Some(day) => days.push(day),
             None => {
                 let message = format!(
-                    "`days` of {} cannot name `{}`; expected some of: \"{}\"",
+                    "`days` of {} cannot contain `{}`; expected any of: \"{}\"",
                     section.what,
                     quoted(text.value),
                     words.join("\", \"")
                 );
-                let instead = day_meant(text.value).map(|day| day.as_str().to_owned());
-                findings.error_with(&text.span, message, instead);
+                let suggestion = day_meant(text.value).map(|day| day.as_str().to_owned());
+                findings.error_with(&text.span, message, suggestion);
             }
         }
     }
     days
 }
 
-/// A text of days, such as `Sat, Sun`, as the list that it stands for.
+/// Converts a string of days such as `Sat, Sun` to a TOML list, for use as a suggestion.
 fn days_in(text: &str) -> Option<String> {
     let names = text.split([',', ' ']).filter(|name| !name.is_empty());
     let days = names.map(day_meant).collect::<Option<Vec<_>>>()?;
     list_of(days.into_iter().map(Day::as_str))
 }
 
-/// A day by any of its English names: `Sat`, `saturday`.
+/// Recognizes a full or abbreviated English day name, such as `Sat` or `saturday`.
 fn day_meant(text: &str) -> Option<Day> {
     let name = visible(text).to_lowercase();
     let full = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
@@ -152,7 +152,7 @@ fn day_meant(text: &str) -> Option<Day> {
 fn effect(section: &Section<'_>, findings: &mut Findings<'_>) -> Option<Effect> {
     let expected = format!("a score from -{SCORE_MAX} to {SCORE_MAX}, \"never\" or \"only\"");
     let Some(value) = section.get("then") else {
-        findings.error(&section.span, format!("{} lacks `then`: expected {expected}", section.what));
+        findings.error(&section.span, format!("{} is missing `then`: expected {expected}", section.what));
         return None;
     };
     let read = match value.get_ref() {

@@ -1,4 +1,4 @@
-//! A table of the file, with a name for messages.
+//! A TOML table with typed accessors that report errors.
 
 use super::keys::headers_of;
 use crate::findings::Findings;
@@ -9,32 +9,32 @@ use std::fmt::Display;
 use std::str::FromStr;
 use toml::de::{DeTable, DeValue};
 
-/// A table and where it begins.
+/// A table with its location and its name in messages.
 pub(crate) struct Section<'a> {
     table: &'a DeTable<'a>,
-    /// Its header.
+    /// The span of the header.
     pub(crate) span: Span,
-    /// How messages call it: "group `web`".
+    /// The name of the section in messages, such as "group `web`".
     pub(crate) what: String,
 }
 
 impl<'a> Section<'a> {
-    pub(crate) fn new(table: &'a DeTable<'a>, span: Span, what: String) -> Self {
-        Self { table, span, what }
+    pub(crate) fn new(table: &'a DeTable<'a>, span: Span, label: String) -> Self {
+        Self { table, span, what: label }
     }
 
-    /// The same, called by its kind and the name it gives itself, if it does.
+    /// Creates a section that is labelled with its kind and, if present, the value of its `name` key.
     pub(crate) fn named(table: &'a DeTable<'a>, span: Span, kind: &str) -> Self {
         let name = table.get("name").and_then(|name| name.get_ref().as_str());
-        let what = name.map_or(format!("this {kind}"), |name| format!("{kind} `{}`", quoted(name)));
-        Self { table, span, what }
+        let label = name.map_or(format!("this {kind}"), |name| format!("{kind} `{}`", quoted(name)));
+        Self { table, span, what: label }
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&'a Node<'a>> {
         self.table.get(key)
     }
 
-    /// Every key with its value, in the order of the file.
+    /// Returns all keys and values in file order.
     pub(crate) fn entries(&self) -> Vec<(At<&'a str>, &'a Node<'a>)> {
         let mut all: Vec<_> = self
             .table
@@ -50,61 +50,61 @@ impl<'a> Section<'a> {
         self.only_keys_of(&self.what, known, findings);
     }
 
-    /// As [`Self::only_keys`], with another name for the section.
-    pub(crate) fn only_keys_of(&self, what: &str, known: &[&str], findings: &mut Findings<'_>) {
+    /// Like [`Self::check_keys`], but with a different label for the section.
+    pub(crate) fn only_keys_of(&self, label: &str, known: &[&str], findings: &mut Findings<'_>) {
         for (key, _) in self.entries() {
             if known.contains(&key.value) {
                 continue;
             }
             match headers_of(key.value) {
-                Some(headers) => wrong_header(what, &key, &headers, findings),
-                None => self.unknown_key(what, &key, known, findings),
+                Some(headers) => wrong_header(label, &key, &headers, findings),
+                None => self.unknown_key(label, &key, known, findings),
             }
         }
     }
 
-    /// Reports a key that nothing in the file has, with the nearest that this section lacks.
+    /// Reports an unknown key, suggesting the closest valid key that the section does not already have.
     pub(super) fn unknown_key(
         &self,
-        what: &str,
+        label: &str,
         key: &At<&str>,
         known: &[&str],
         findings: &mut Findings<'_>,
     ) {
         let (given, known_list) = (quoted(key.value), known.join(", "));
-        let message = format!("unknown key `{given}` in {what}; expected one of: {known_list}");
+        let message = format!("unknown key `{given}` in {label}; expected one of: {known_list}");
         findings.error_near(&key.span, message, key.value, self.without(known));
     }
 
-    /// Those of the keys that are not given.
+    /// Returns the keys in `known` that the section does not set.
     pub(super) fn without<'k>(&self, known: &[&'k str]) -> impl Iterator<Item = &'k str> {
         known.iter().copied().filter(|known| self.get(known).is_none())
     }
 
-    /// The text of a key.
+    /// Reads a string value.
     pub(crate) fn text(&self, key: &str, findings: &mut Findings<'_>) -> Option<At<&'a str>> {
         self.text_that(key, |_| true, findings)
     }
 
-    /// The text of a key. A value that is no text is offered as one if that would be `good`.
+    /// Reads a string value. For a value of another type, suggests quoting it if the result satisfies `is_valid`.
     pub(super) fn text_that(
         &self,
         key: &str,
-        good: impl Fn(&str) -> bool,
+        is_valid: impl Fn(&str) -> bool,
         findings: &mut Findings<'_>,
     ) -> Option<At<&'a str>> {
         let value = self.get(key)?;
         match value.get_ref() {
             DeValue::String(text) => Some(At { value: text.as_ref(), span: value.span() }),
             other => {
-                let instead = in_quotes(other).filter(|text| good(text.trim_matches('"')));
-                self.wrong_type(key, "a text in quotes", value, instead, findings);
+                let suggestion = in_quotes(other).filter(|text| is_valid(text.trim_matches('"')));
+                self.wrong_type(key, "a quoted string", value, suggestion, findings);
                 None
             }
         }
     }
 
-    /// The text of a key as a type that checks it; the type's own message says what is expected.
+    /// Reads a string value and parses it as `T`. The parse error of `T` becomes the message.
     pub(crate) fn parsed<T>(&self, key: &str, findings: &mut Findings<'_>) -> Option<At<T>>
     where
         T: FromStr<Err: Display>,
@@ -113,7 +113,7 @@ impl<'a> Section<'a> {
         checked(&text, findings)
     }
 
-    /// As [`Self::parsed`], of a key that must be there.
+    /// Like [`Self::parsed`], but reports an error if the key is missing.
     pub(crate) fn required<T>(&self, key: &str, example: &str, findings: &mut Findings<'_>) -> Option<At<T>>
     where
         T: FromStr<Err: Display>,
@@ -122,7 +122,7 @@ impl<'a> Section<'a> {
         self.parsed(key, findings)
     }
 
-    /// The text of a key that must be there.
+    /// Reads a required string value.
     pub(crate) fn required_text(
         &self,
         key: &str,
@@ -135,11 +135,11 @@ impl<'a> Section<'a> {
 
     fn is_there(&self, key: &str, example: &str, findings: &mut Findings<'_>) {
         if self.get(key).is_none() {
-            findings.error(&self.span, format!("{} lacks `{key}`: expected {example}", self.what));
+            findings.error(&self.span, format!("{} is missing `{key}`: expected {example}", self.what));
         }
     }
 
-    /// One of some words, each standing for a value.
+    /// Reads a string that must be one of `words`, and returns the associated value.
     pub(crate) fn one_of<T: Copy>(
         &self,
         key: &str,
@@ -162,7 +162,7 @@ impl<'a> Section<'a> {
         None
     }
 
-    /// The table of a key, written `[header]`.
+    /// Reads a table that is written as `[header]`.
     pub(crate) fn table(
         &self,
         key: &str,
@@ -173,15 +173,15 @@ impl<'a> Section<'a> {
         match value.get_ref() {
             DeValue::Table(table) => Some((table, value.span())),
             other => {
-                let instead = other.is_array().then(|| format!("[{header}]"));
-                let expected = format!("one section, written `[{header}]`");
-                self.wrong_type(key, &expected, value, instead, findings);
+                let suggestion = other.is_array().then(|| format!("[{header}]"));
+                let expected = format!("a single section, written as `[{header}]`");
+                self.wrong_type(key, &expected, value, suggestion, findings);
                 None
             }
         }
     }
 
-    /// The tables of a key, written `[[header]]`, each as often as wanted.
+    /// Reads an array of tables, each written as `[[header]]`.
     pub(crate) fn tables(
         &self,
         key: &str,
@@ -189,10 +189,10 @@ impl<'a> Section<'a> {
         findings: &mut Findings<'_>,
     ) -> Vec<(&'a DeTable<'a>, Span)> {
         let Some(value) = self.get(key) else { return Vec::new() };
-        let expected = format!("sections, each written `[[{header}]]` with two brackets");
+        let expected = format!("sections written as `[[{header}]]`, with double brackets");
         let DeValue::Array(items) = value.get_ref() else {
-            let instead = value.get_ref().is_table().then(|| format!("[[{header}]]"));
-            self.wrong_type(key, &expected, value, instead, findings);
+            let suggestion = value.get_ref().is_table().then(|| format!("[[{header}]]"));
+            self.wrong_type(key, &expected, value, suggestion, findings);
             return Vec::new();
         };
         let mut tables = Vec::new();
@@ -210,19 +210,19 @@ impl<'a> Section<'a> {
         key: &str,
         expected: &str,
         found: &Node<'_>,
-        instead: Option<String>,
+        suggestion: Option<String>,
         findings: &mut Findings<'_>,
     ) {
         let message =
             format!("`{key}` of {} must be {expected}, not {}", self.what, kind_of(found.get_ref()));
-        findings.error_with(&found.span(), message, instead);
+        findings.error_with(&found.span(), message, suggestion);
     }
 }
 
-/// Reports a key that belongs below another header.
-pub(super) fn wrong_header(what: &str, key: &At<&str>, headers: &str, findings: &mut Findings<'_>) {
+/// Reports a key that belongs under a different header.
+pub(super) fn wrong_header(label: &str, key: &At<&str>, headers: &str, findings: &mut Findings<'_>) {
     let message = format!(
-        "`{}` is a key of {headers}, not of {what}: write it right below that header, above the next one",
+        "`{}` is a key of {headers}, not of {label}: move it directly under that header, before the next one",
         quoted(key.value)
     );
     findings.error(&key.span, message);
@@ -235,7 +235,7 @@ pub(super) fn checked<T: FromStr<Err: Display>>(
     match text.value.parse() {
         Ok(value) => Some(At { value, span: text.span.clone() }),
         Err(error) => {
-            let unseen = unseen(text.value).map(|unseen| format!("; it {unseen}"));
+            let unseen = unseen(text.value).map(|unseen| format!("; the value {unseen}"));
             let message = format!("{error}{}", unseen.unwrap_or_default());
             findings.error_with(&text.span, message, tidied::<T>(text.value));
             None
@@ -243,14 +243,14 @@ pub(super) fn checked<T: FromStr<Err: Display>>(
     }
 }
 
-/// What a text would be without what nobody sees, or else in lower case and with dashes for what names may
-/// not have, if that is valid.
+/// Suggests a valid form of `text`: first without invisible characters, then also in lower case and with
+/// hyphens in place of characters that names cannot contain.
 pub(super) fn tidied<T: FromStr>(text: &str) -> Option<String> {
     let text = visible(text);
     if text.parse::<T>().is_ok() {
         return Some(text);
     }
-    // `db:primray` has another slip than a character that names do not have.
+    // In a value such as `db:primray`, the mistake is not an invalid character.
     if text.contains(':') {
         return None;
     }

@@ -1,4 +1,4 @@
-//! `[[type]]`: a resource type that a native plug-in brings.
+//! Reads the `[[type]]` sections, which register the resource types of native plug-ins.
 
 use super::{Section, keys};
 use crate::findings::Findings;
@@ -8,29 +8,29 @@ use crate::types::resource_type;
 use model::{AbsolutePath, TypeName};
 use std::collections::BTreeSet;
 
-/// A `[[type]]`, as far as it could be read.
+/// The valid parts of a `[[type]]`, with their spans.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PlacedType {
     pub(crate) name: Option<At<TypeName>>,
     pub(crate) library: Option<At<AbsolutePath>>,
 }
 
-/// The `[[type]]` sections.
+/// Reads the `[[type]]` sections.
 pub(crate) fn types(root: &Section<'_>, findings: &mut Findings<'_>) -> Vec<PlacedType> {
     let tables = root.tables("type", "type", findings);
     if let Some((_, span)) = tables.get(TYPES_MAX) {
         let count = tables.len();
-        findings.error(span, format!("the file has {count} types; at most {TYPES_MAX} are accepted"));
+        findings.error(span, format!("the file has {count} types; the maximum is {TYPES_MAX}"));
         return Vec::new();
     }
     let sections = tables.into_iter().map(|(table, span)| Section::named(table, span, "type"));
     let types: Vec<PlacedType> = sections.map(|section| one(&section, findings)).collect();
     let mut libraries = BTreeSet::new();
-    for library in types.iter().filter_map(|one| one.library.as_ref()) {
+    for library in types.iter().filter_map(|plugin| plugin.library.as_ref()) {
         if libraries.insert(&library.value) && libraries.len() == LIBRARIES_MAX + 1 {
             let message = format!(
-                "the file has more than {LIBRARIES_MAX} libraries, which is the most: each is a process on \
-                 every node"
+                "the file has too many plug-in libraries; the maximum is {LIBRARIES_MAX}, because each needs a \
+                 process on every node"
             );
             findings.error(&library.span, message);
         }
@@ -48,20 +48,20 @@ fn one(section: &Section<'_>, findings: &mut Findings<'_>) -> PlacedType {
     PlacedType { name, library }
 }
 
-/// Whether a plug-in may have this name: a name means one thing in every file and on every node.
+/// Rejects a name that is reserved. A type name must have the same meaning in every file and on every node.
 fn is_free(name: &At<TypeName>, findings: &mut Findings<'_>) -> bool {
     let kind = name.value.as_str();
-    let taken = match kind.split_once(':') {
-        Some((class, _)) => format!("a name that begins with `{class}:` is an agent's or a unit's"),
+    let reason = match kind.split_once(':') {
+        Some((class, _)) => format!("the prefix `{class}:` is reserved for agents and systemd units"),
         None if resource_type(kind).is_some() => format!("`{kind}` is a built-in type"),
         None => return true,
     };
-    let vendors = format!("vendor-{kind}");
-    let instead = TypeName::new(vendors.as_str()).is_ok().then_some(vendors);
+    let prefixed = format!("vendor-{kind}");
+    let suggestion = TypeName::new(prefixed.as_str()).is_ok().then_some(prefixed);
     findings.error_with(
         &name.span,
-        format!("a plug-in's type cannot be named `{kind}`: {taken}; choose a word that is free"),
-        instead,
+        format!("a plug-in type cannot be named `{kind}`: {reason}; choose another name"),
+        suggestion,
     );
     false
 }

@@ -1,5 +1,5 @@
-//! Values that are no names: flags, counts, spans of time, limits, and small tables of the
-//! administrator's own words.
+//! Reads values other than names: booleans, numbers, durations, failure limits, and free-form tables with
+//! user-defined keys.
 
 use super::section::{checked, wrong_header};
 use super::{Section, keys};
@@ -15,44 +15,44 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use toml::de::DeValue;
 
-/// The most failures that a limit may count: each is kept, with its time, for as long as it counts. More
-/// than one in a second of a quarter of an hour is no limit but its absence.
+/// The maximum count in a failure limit. Each failure is stored with its time for as long as it counts, and
+/// more than one failure per second over 15 minutes is effectively no limit.
 const FAILURES_MAX: u32 = 1_000;
 
-/// A word of the administrator's own: the name of an attribute, or of something that nodes have so much of.
+/// A user-defined name of an attribute or a capacity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Word(pub(crate) String);
 
-/// A text is not such a word.
+/// A string is not a valid user-defined name.
 #[derive(Debug)]
 pub(crate) struct InvalidWord(String);
 
 impl FromStr for Word {
     type Err = InvalidWord;
     fn from_str(text: &str) -> Result<Self, InvalidWord> {
-        let good = (1..=64).contains(&text.len())
+        let is_valid = (1..=64).contains(&text.len())
             && text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric())
             && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-'));
-        if good { Ok(Self(text.to_owned())) } else { Err(InvalidWord(quoted(text))) }
+        if is_valid { Ok(Self(text.to_owned())) } else { Err(InvalidWord(quoted(text))) }
     }
 }
 
 impl fmt::Display for InvalidWord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rule = "1 to 64 letters, digits, `_`, `.` and `-`, beginning with a letter or digit";
-        write!(f, "`{}` cannot be a name here: expected {rule}", self.0)
+        write!(f, "invalid name `{}`: expected {rule}", self.0)
     }
 }
 
 impl<'a> Section<'a> {
-    /// `true` or `false`.
+    /// Reads a boolean.
     pub(crate) fn flag(&self, key: &str, findings: &mut Findings<'_>) -> Option<At<bool>> {
         let read = self.of_kind(key, Kind::Flag, findings)?;
         let Value::Flag(value) = read.value else { return None };
         Some(At { value, span: read.span })
     }
 
-    /// A whole number in this range, which is one of `T`.
+    /// Reads an integer in `range`, which must fit in `T`.
     pub(crate) fn number<T: TryFrom<i64>>(
         &self,
         key: &str,
@@ -65,7 +65,7 @@ impl<'a> Section<'a> {
         Some(At { value: T::try_from(number).ok()?, span: read.span })
     }
 
-    /// A span of time in milliseconds.
+    /// Reads a duration and returns it in milliseconds.
     pub(crate) fn duration(
         &self,
         key: &str,
@@ -79,7 +79,7 @@ impl<'a> Section<'a> {
         Some(At { value, span: read.span })
     }
 
-    /// How many failures in which time.
+    /// Reads a failure limit, such as `3 in 15m`.
     pub(crate) fn limit(&self, key: &str, findings: &mut Findings<'_>) -> Option<At<Limit>> {
         let value = self.get(key)?;
         let read = value.get_ref().as_str().and_then(|text| with_duration_text(text).parse::<Limit>().ok());
@@ -89,7 +89,7 @@ impl<'a> Section<'a> {
         };
         if limit.value.max > FAILURES_MAX {
             let message = format!(
-                "`{key}` of {} counts to {}; at most {FAILURES_MAX} failures are counted",
+                "`{key}` of {} allows {} failures; the maximum is {FAILURES_MAX}",
                 self.what, limit.value.max
             );
             findings.error(&limit.span, message);
@@ -98,39 +98,39 @@ impl<'a> Section<'a> {
         Some(limit)
     }
 
-    /// Reports a value that is no limit. A number alone lacks the time in which failures count.
+    /// Reports an invalid failure limit. For a bare number, the suggestion adds the missing period.
     fn wrong_limit(&self, key: &str, value: &Node<'_>, findings: &mut Findings<'_>) {
         let within = if key == "failovers" { "6h" } else { "15m" };
         let count = |number: i64| match number {
             0 => Some("never".to_owned()),
             _ => (1..=i64::from(FAILURES_MAX)).contains(&number).then(|| format!("{number} in {within}")),
         };
-        let (given, instead) = match value.get_ref() {
+        let (given, suggestion) = match value.get_ref() {
             DeValue::String(text) => {
-                let meant = visible(text);
-                let is_limit = with_duration_text(&meant).parse::<Limit>().is_ok();
-                let with_unit = || Some(format!("{meant}m")).filter(|text| text.parse::<Limit>().is_ok());
-                let number = || meant.parse().ok().and_then(count);
-                let instead = if is_limit { Some(meant.clone()) } else { number().or_else(with_unit) };
+                let candidate = visible(text);
+                let is_limit = with_duration_text(&candidate).parse::<Limit>().is_ok();
+                let with_unit = || Some(format!("{candidate}m")).filter(|text| text.parse::<Limit>().is_ok());
+                let number = || candidate.parse().ok().and_then(count);
+                let suggestion = if is_limit { Some(candidate.clone()) } else { number().or_else(with_unit) };
                 let unseen = unseen(text).map(|unseen| format!(", which {unseen}"));
-                (format!("`{}`{}", quoted(text), unseen.unwrap_or_default()), instead)
+                (format!("`{}`{}", quoted(text), unseen.unwrap_or_default()), suggestion)
             }
             DeValue::Integer(number) => {
-                let meant = whole_number(number).and_then(count).map(|text| format!("\"{text}\""));
-                (quoted(&number.to_string()), meant)
+                let candidate = whole_number(number).and_then(count).map(|text| format!("\"{text}\""));
+                (quoted(&number.to_string()), candidate)
             }
             DeValue::Boolean(false) => ("`false`".to_owned(), Some("\"never\"".to_owned())),
             other => (kind_of(other).to_owned(), None),
         };
         let message = format!(
-            "`{key}` of {} must say how many failures count in which time, such as \"3 in {within}\", or \
-             \"never\"; it is {given}",
+            "`{key}` of {} must be a number of failures within a period, such as \"3 in {within}\", or \
+             \"never\", not {given}",
             self.what
         );
-        findings.error_with(&value.span(), message, instead);
+        findings.error_with(&value.span(), message, suggestion);
     }
 
-    /// A table of the administrator's own names with a number for each, such as `{ n1 = 100 }`.
+    /// Reads a table that maps user-defined names to numbers, such as `{ n1 = 100 }`.
     pub(crate) fn numbers<N: FromStr<Err: fmt::Display>, T: TryFrom<i64>>(
         &self,
         key: &str,
@@ -147,7 +147,7 @@ impl<'a> Section<'a> {
         numbers
     }
 
-    /// A table that fits a line, and is not empty.
+    /// Reads a free-form table, which is usually written inline. Reports an empty table and misplaced keys.
     pub(crate) fn small_table(
         &self,
         key: &str,
@@ -160,7 +160,7 @@ impl<'a> Section<'a> {
             return None;
         };
         if table.is_empty() {
-            let message = format!("`{key}` of {} is an empty table: leave the key out instead", self.what);
+            let message = format!("`{key}` of {} must not be an empty table: omit the key instead", self.what);
             findings.error(&value.span(), message);
         }
         let section = Section::new(table, value.span(), format!("`{key}` of {}", self.what));
@@ -177,20 +177,20 @@ impl<'a> Section<'a> {
         let value = self.get(key)?;
         match kind.read(value) {
             Ok(read) => Some(At { value: read, span: value.span() }),
-            Err(wrong) => {
+            Err(error) => {
                 let message =
-                    format!("`{}` of {} must be {kind}, not {}", quoted(key), self.what, wrong.found);
-                findings.error_with(&wrong.span, message, wrong.instead);
+                    format!("`{}` of {} must be {kind}, not {}", quoted(key), self.what, error.found);
+                findings.error_with(&error.span, message, error.instead);
                 None
             }
         }
     }
 }
 
-/// A text of the administrator's own, or a whole number or flag taken as one; the error says what was
-/// expected.
-pub(super) fn own_text(value: &Node<'_>, what: &str, findings: &mut Findings<'_>) -> Option<At<String>> {
-    /// As long as anything that describes a machine; every node keeps it in memory.
+/// Reads a user-defined value as a string. Integers and booleans are converted; other values are reported as
+/// errors.
+pub(super) fn own_text(value: &Node<'_>, label: &str, findings: &mut Findings<'_>) -> Option<At<String>> {
+    /// Long enough for any description of a machine. Every node keeps the value in memory.
     const BYTES_MAX: usize = 255;
     let text = match value.get_ref() {
         DeValue::Boolean(flag) => flag.to_string(),
@@ -200,23 +200,23 @@ pub(super) fn own_text(value: &Node<'_>, what: &str, findings: &mut Findings<'_>
         DeValue::String(text) if text.len() <= BYTES_MAX && is_visible_line(text) => text.as_ref().to_owned(),
         other => {
             let unseen = |text: &str| unseen(text).map(|unseen| format!(", which {unseen}"));
-            let shown = |text: &str| format!("`{}`{}", quoted(text), unseen(text).unwrap_or_default());
-            let found = other.as_str().map_or(kind_of(other).to_owned(), shown);
-            let instead = other.as_str().map(visible).filter(|meant| {
-                !meant.is_empty() && meant.len() <= BYTES_MAX && !meant.chars().any(char::is_control)
+            let describe = |text: &str| format!("`{}`{}", quoted(text), unseen(text).unwrap_or_default());
+            let found = other.as_str().map_or(kind_of(other).to_owned(), describe);
+            let suggestion = other.as_str().map(visible).filter(|candidate| {
+                !candidate.is_empty() && candidate.len() <= BYTES_MAX && !candidate.chars().any(char::is_control)
             });
             let message = format!(
-                "{what} must be one line of text of at most {BYTES_MAX} bytes, a whole number, true or \
+                "{label} must be one line of text of at most {BYTES_MAX} bytes, a whole number, true or \
                  false, not {found}"
             );
-            findings.error_with(&value.span(), message, instead);
+            findings.error_with(&value.span(), message, suggestion);
             return None;
         }
     };
     Some(At { value: text, span: value.span() })
 }
 
-/// Ordinary spaces around a value are for whoever reads it to judge.
+/// Returns whether `text` has no control or invisible characters. The caller validates leading and trailing spaces.
 fn is_visible_line(text: &str) -> bool {
     !text.chars().any(char::is_control) && unseen(text.trim_matches(' ')).is_none()
 }

@@ -15,15 +15,15 @@ const fn optional(
     Parameter { name, kind, required: false, default: Some(default), description }
 }
 
-/// A parameter that means something only when it is there.
+/// Defines an optional parameter that has no default.
 const fn if_given(name: &'static str, kind: Kind, description: &'static str) -> Parameter {
     Parameter { name, kind, required: false, default: None, description }
 }
 
-/// From a tenth of a second (shorter, and checks are all a node does) to an hour.
+/// The allowed intervals and timeouts: from 100 ms (below that, a node would do nothing but run checks) to one hour.
 const PERIOD: Kind = Kind::Duration { min_ms: 100, max_ms: 3_600_000 };
 
-/// By name.
+/// The built-in types, sorted by name. A test in `monitor` checks that the texts match the types' own metadata.
 pub(super) const TYPES: &[ResourceType] = &[
     ResourceType {
         name: "dummy",

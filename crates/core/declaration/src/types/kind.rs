@@ -1,4 +1,4 @@
-//! The kinds of parameter values, and how each is read.
+//! The kinds of parameter values, and their validation.
 
 use crate::invisible::{unseen, visible};
 use crate::place::{Span, quoted};
@@ -17,11 +17,11 @@ use toml::de::DeValue;
 pub enum Kind {
     /// An IP address with the length of its network's prefix.
     Network,
-    /// An IP address alone.
+    /// An IP address without a prefix length.
     Address,
     /// An IP address of one host, and a port.
     Endpoint,
-    /// An IP address and a port to listen on; the unspecified address means every one.
+    /// An IP address and a port to listen on. The unspecified address means all addresses.
     Listen,
     /// The name of a network interface.
     Interface,
@@ -29,35 +29,35 @@ pub enum Kind {
     Path,
     /// An `http` or `https` URL.
     Url,
-    /// A host name as DNS has it.
+    /// A DNS host name.
     HostName,
-    /// The name of a user of the node.
+    /// The name of a user on the node.
     User,
     /// One line of text.
     Text,
-    /// A list of such.
+    /// A list of single-line strings.
     Texts,
     /// A list of `NAME=value`.
     Variables,
-    /// A program by its absolute path, and its arguments, as a list.
+    /// A list of an absolute program path and its arguments.
     Command,
-    /// One of these words.
+    /// One of a fixed set of strings.
     OneOf {
-        /// The words.
+        /// The allowed values.
         words: &'static [&'static str],
     },
     /// A whole number.
     Number {
-        /// The least.
+        /// The minimum.
         min: i64,
-        /// The greatest.
+        /// The maximum.
         max: i64,
     },
     /// A whole number with its unit: `250ms`, `10s`, `5m`, `2h`, `1d`.
     Duration {
-        /// The shortest, in milliseconds.
+        /// The minimum in milliseconds.
         min_ms: u64,
-        /// The longest, in milliseconds.
+        /// The maximum in milliseconds.
         max_ms: u64,
     },
     /// `true` or `false`.
@@ -75,9 +75,9 @@ impl fmt::Display for Kind {
             Self::Path => "an absolute path without `.` or `..`, such as \"/srv/site\"",
             Self::Url => "a URL, such as \"http://10.0.0.100/health\"",
             Self::HostName => "a host name, such as \"shop.example.org\"",
-            Self::User => "the name of a user, such as \"www-data\"",
-            Self::Text => "one line of text in quotes",
-            Self::Texts => "a list of texts, such as [\"a\", \"b\"]",
+            Self::User => "a user name, such as \"www-data\"",
+            Self::Text => "a quoted, single-line string",
+            Self::Texts => "a list of strings, such as [\"a\", \"b\"]",
             Self::Variables => "a list of variables, such as [\"LANG=C\"]",
             Self::Command => "a list of an absolute path and arguments, such as [\"/usr/bin/sleep\", \"60\"]",
             Self::OneOf { words } => return write!(f, "one of \"{}\"", words.join("\", \"")),
@@ -91,17 +91,17 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A value that is not of its kind.
+/// A value does not match the expected kind.
 pub(crate) struct Wrong {
     pub(crate) span: Span,
-    /// What it is, in words.
+    /// A description of the actual value.
     pub(crate) found: String,
-    /// What was probably meant.
+    /// A suggested replacement.
     pub(crate) instead: Option<String>,
 }
 
 impl Kind {
-    /// Reads a value of the file.
+    /// Validates and converts a TOML value.
     pub(crate) fn read(self, value: &Node<'_>) -> Result<Value, Wrong> {
         match (self, value.get_ref()) {
             (Self::Flag, DeValue::Boolean(flag)) => Ok(Value::Flag(*flag)),
@@ -116,9 +116,9 @@ impl Kind {
             (Self::Flag | Self::Number { .. }, DeValue::String(text)) => {
                 let bare = self.bare(text);
                 let is_quoted = bare.as_deref() == Some(text);
-                let wrong = wrong(value, bare);
-                let found = if is_quoted { format!("{} in quotes", wrong.found) } else { wrong.found };
-                Err(Wrong { found, ..wrong })
+                let error = wrong(value, bare);
+                let found = if is_quoted { format!("{} in quotes", error.found) } else { error.found };
+                Err(Wrong { found, ..error })
             }
             (Self::Flag | Self::Number { .. } | Self::Texts | Self::Variables | Self::Command, _) => {
                 Err(wrong(value, None))
@@ -136,23 +136,23 @@ impl Kind {
     fn list(self, value: &Node<'_>) -> Result<Value, Wrong> {
         let DeValue::Array(items) = value.get_ref() else { return Err(wrong(value, None)) };
         let mut texts = Vec::new();
-        for (place, item) in items.iter().enumerate() {
+        for (index, item) in items.iter().enumerate() {
             let text = item.get_ref().as_str().ok_or_else(|| wrong(item, in_quotes(item.get_ref())))?;
-            let good = match self {
+            let is_valid = match self {
                 Self::Variables => is_variable(text),
-                Self::Command if place == 0 => is_path(text),
-                // Arguments may be empty and have several lines.
+                Self::Command if index == 0 => is_path(text),
+                // Arguments may be empty or span several lines.
                 Self::Command => !text.contains('\0'),
                 _ => is_line(text) && unseen(text).is_none(),
             };
-            if !good {
-                let meant = visible(text);
-                let is_good = match self {
-                    Self::Variables => is_variable(&meant),
-                    Self::Command => is_path(&meant),
-                    _ => is_line(&meant),
+            if !is_valid {
+                let candidate = visible(text);
+                let is_candidate_valid = match self {
+                    Self::Variables => is_variable(&candidate),
+                    Self::Command => is_path(&candidate),
+                    _ => is_line(&candidate),
                 };
-                return Err(wrong(item, Some(meant).filter(|meant| is_good && meant != text)));
+                return Err(wrong(item, Some(candidate).filter(|candidate| is_candidate_valid && candidate != text)));
             }
             texts.push(text.to_owned());
         }
@@ -162,7 +162,7 @@ impl Kind {
         Ok(Value::List(texts))
     }
 
-    /// Whether a text is of this kind.
+    /// Returns whether a string is a valid value of this kind.
     fn takes(self, text: &str) -> bool {
         match self {
             Self::Network => text.parse::<Network>().is_ok(),
@@ -186,13 +186,13 @@ impl Kind {
         }
     }
 
-    /// What a text that is not of this kind was probably meant to be.
+    /// Suggests a valid value for an invalid string.
     fn near(self, text: &str) -> Option<String> {
         let text = visible(text);
         if self.takes(&text) {
             return Some(text);
         }
-        let meant = match self {
+        let candidate = match self {
             Self::Network => format!("{text}/{}", if text.contains(':') { 64 } else { 24 }),
             Self::Address => text.split('/').next()?.to_owned(),
             Self::Listen if text.bytes().all(|byte| byte.is_ascii_digit()) => format!("0.0.0.0:{text}"),
@@ -204,10 +204,10 @@ impl Kind {
             Self::OneOf { words } => crate::nearest::nearest(&text, words.iter().copied())?.to_owned(),
             _ => return None,
         };
-        self.takes(&meant).then_some(meant)
+        self.takes(&candidate).then_some(candidate)
     }
 
-    /// A flag or number that is written as a text.
+    /// Suggests the unquoted form of a boolean or number that was written as a string.
     fn bare(self, text: &str) -> Option<String> {
         let word = visible(text).to_ascii_lowercase();
         match (self, word.as_str()) {
@@ -220,17 +220,17 @@ impl Kind {
         }
     }
 
-    /// A bare value in the quotes, and with the unit, that it lacks.
+    /// Suggests the quoted form of a bare value, adding the unit for a duration.
     fn quoted_right(self, value: &DeValue<'_>) -> Option<String> {
         let bare = in_quotes(value)?;
         let text = bare.trim_matches('"');
         let is_time = matches!(self, Self::Duration { .. });
-        let meant = if is_time { self.near(text)? } else { text.to_owned() };
-        self.takes(&meant).then(|| format!("\"{meant}\""))
+        let candidate = if is_time { self.near(text)? } else { text.to_owned() };
+        self.takes(&candidate).then(|| format!("\"{candidate}\""))
     }
 
-    /// A text where a list was expected, as that list. No shell's rules: a command is split at spaces, a
-    /// list of texts at commas; what has quotation marks of its own is not guessed at.
+    /// Suggests a list for a string. Shell quoting is not interpreted: a command is split at spaces, a list of
+    /// strings is split at commas, and a string that contains quotes gets no suggestion.
     fn as_list(self, text: &str) -> Option<String> {
         let items: Vec<&str> = match self {
             Self::Command if is_path(text.split_whitespace().next()?) => text.split_whitespace().collect(),
@@ -242,7 +242,7 @@ impl Kind {
     }
 }
 
-/// These texts as a list of the file.
+/// Formats strings as a TOML list. Returns `None` if there are none or any would need escaping.
 pub(crate) fn list_of<'t>(items: impl Iterator<Item = &'t str>) -> Option<String> {
     let items: Vec<&str> = items.collect();
     let plain = |item: &&str| is_line(item) && !item.contains(['"', '\'', '\\']);
@@ -250,10 +250,10 @@ pub(crate) fn list_of<'t>(items: impl Iterator<Item = &'t str>) -> Option<String
     (!items.is_empty() && items.iter().all(plain)).then_some(list)
 }
 
-/// The longest text that is offered instead. One that is cut would be refused in its turn.
+/// The maximum length of a suggestion. Longer ones are dropped, because a truncated one would be invalid.
 const INSTEAD_BYTES_MAX: usize = 300;
 
-fn wrong(value: &Node<'_>, instead: Option<String>) -> Wrong {
+fn wrong(value: &Node<'_>, suggestion: Option<String>) -> Wrong {
     let found = match value.get_ref() {
         DeValue::String(text) => match unseen(text) {
             Some(unseen) => format!("`{}`, which {unseen}", quoted(text)),
@@ -262,10 +262,10 @@ fn wrong(value: &Node<'_>, instead: Option<String>) -> Wrong {
         DeValue::Integer(number) => quoted(&number.to_string()),
         other => kind_of(other).to_owned(),
     };
-    Wrong { span: value.span(), found, instead: instead.filter(|text| text.len() <= INSTEAD_BYTES_MAX) }
+    Wrong { span: value.span(), found, instead: suggestion.filter(|text| text.len() <= INSTEAD_BYTES_MAX) }
 }
 
-/// The kernel's own limit for a path, and enough for everything else.
+/// The kernel's limit for a path, which is also sufficient for all other values.
 const LINE_BYTES_MAX: usize = 4095;
 
 fn is_line(text: &str) -> bool {
@@ -276,7 +276,7 @@ fn is_path(text: &str) -> bool {
     text.parse::<AbsolutePath>().is_ok() && unseen(text).is_none()
 }
 
-/// As the kernel's `dev_valid_name`.
+/// Applies the rules of the kernel's `dev_valid_name`.
 fn is_interface(text: &str) -> bool {
     (1..=15).contains(&text.len())
         && !matches!(text, "." | "..")
@@ -289,7 +289,7 @@ fn is_url(text: &str) -> bool {
     is_line(text) && !text.contains(char::is_whitespace) && host.is_some_and(|host| !host.is_empty())
 }
 
-/// RFC 1123, section 2.1.
+/// Applies the rules of RFC 1123, section 2.1.
 fn is_host_name(text: &str) -> bool {
     let edge = |byte: Option<u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric());
     let label = |label: &str| {
@@ -301,7 +301,7 @@ fn is_host_name(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(label)
 }
 
-/// As `useradd` accepts it.
+/// Applies the rules of `useradd`.
 fn is_user(text: &str) -> bool {
     let first = |byte: u8| byte.is_ascii_alphabetic() || byte == b'_';
     (1..=32).contains(&text.len())

@@ -1,4 +1,4 @@
-//! The things that a resource has for itself alone.
+//! The items that a resource needs exclusively.
 
 use crate::place::Span;
 use crate::read::PlacedResource;
@@ -6,35 +6,35 @@ use model::desired::{ExclusiveThing, Value, plain_path};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// A thing that is there once.
+/// An item that only one resource can use at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Claim {
-    /// An address of the network.
+    /// An IP address.
     Address(IpAddr),
     /// A disk, by its path.
     Device(String),
-    /// A folder of a node.
+    /// A mount point on a node.
     MountPoint(String),
-    /// An address and port of a node; the unspecified address is every one.
+    /// A listen address and port on a node. The unspecified address covers all addresses of its family.
     Port(SocketAddr),
-    /// The same port at any address of this family: what the unspecified one collides with.
+    /// A port on any address of one family. This is the key that a wildcard listener conflicts with.
     PortSomewhere {
         /// Whether the family is IPv4.
         is_ipv4: bool,
         /// The port.
         port: u16,
     },
-    /// A unit of systemd, with its ending.
+    /// A systemd unit name, including its suffix.
     Unit(String),
 }
 
 impl Claim {
-    /// Whether the cluster has only one, not each node.
+    /// Returns whether the item is unique in the cluster, as opposed to unique per node.
     pub(super) fn is_of_cluster(&self) -> bool {
         matches!(self, Self::Address(_) | Self::Device(_))
     }
 
-    /// Under which keys it is remembered.
+    /// Returns the keys under which this claim is recorded.
     pub(super) fn keys(&self) -> Vec<Self> {
         match self {
             Self::Port(at) => vec![self.clone(), Self::somewhere(*at)],
@@ -42,7 +42,7 @@ impl Claim {
         }
     }
 
-    /// The keys of those that it collides with.
+    /// Returns the keys of the claims that conflict with this one.
     pub(super) fn rivals(&self) -> Vec<Self> {
         match self {
             Self::Port(at) if at.ip().is_unspecified() => vec![Self::somewhere(*at)],
@@ -73,7 +73,7 @@ impl fmt::Display for Claim {
     }
 }
 
-/// Everything that a resource claims, each with its place.
+/// Returns all claims of a resource with their spans.
 pub(super) fn claims(resource: &PlacedResource) -> Vec<(Claim, Span)> {
     let Some(spec) = &resource.spec else { return Vec::new() };
     let kind = spec.kind.as_str();
@@ -85,17 +85,17 @@ pub(super) fn claims(resource: &PlacedResource) -> Vec<(Claim, Span)> {
         let Value::Text(text) = &value.value else { return None };
         Some((text.as_str(), value.span.clone()))
     };
-    let placed = |key: &str, read: fn(&str) -> Option<Claim>| {
+    let claim_from = |key: &str, read: fn(&str) -> Option<Claim>| {
         text(key).and_then(|(text, span)| Some((read(text)?, span)))
     };
-    let thing = spec.exclusive_thing().and_then(|(key, thing)| Some((Claim::from(thing), text(key)?.1)));
-    let of_node = match kind {
-        "physical-disk" => placed("mount_point", mount_point),
-        "ocf:heartbeat:Filesystem" => placed("directory", mount_point),
-        "web-site" | "file-share" => placed("listen", port),
+    let cluster_claim = spec.exclusive_thing().and_then(|(key, item)| Some((Claim::from(item), text(key)?.1)));
+    let node_claim = match kind {
+        "physical-disk" => claim_from("mount_point", mount_point),
+        "ocf:heartbeat:Filesystem" => claim_from("directory", mount_point),
+        "web-site" | "file-share" => claim_from("listen", port),
         _ => None,
     };
-    thing.into_iter().chain(of_node).collect()
+    cluster_claim.into_iter().chain(node_claim).collect()
 }
 
 impl From<ExclusiveThing> for Claim {
@@ -115,11 +115,11 @@ fn mount_point(text: &str) -> Option<Claim> {
     text.starts_with('/').then(|| Claim::MountPoint(plain_path(text)))
 }
 
-/// A unit's name as `systemctl` completes it.
+/// Appends `.service` to a unit name without a suffix, as `systemctl` does.
 fn unit_name(given: &str) -> String {
-    let endings =
+    let suffixes =
         ["service", "socket", "target", "timer", "mount", "automount", "path", "slice", "scope", "swap"];
-    let ending = given.rsplit_once('.').map(|(_, ending)| ending);
-    let is_whole = ending.is_some_and(|ending| endings.contains(&ending));
-    if is_whole { given.to_owned() } else { format!("{given}.service") }
+    let suffix = given.rsplit_once('.').map(|(_, suffix)| suffix);
+    let has_suffix = suffix.is_some_and(|suffix| suffixes.contains(&suffix));
+    if has_suffix { given.to_owned() } else { format!("{given}.service") }
 }

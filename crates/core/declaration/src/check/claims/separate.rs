@@ -1,4 +1,4 @@
-//! Whether two resources with one claim can ever be in each other's way.
+//! Decides whether two resources with the same claim can ever conflict.
 
 use super::Holder;
 use super::claim::Claim;
@@ -7,7 +7,7 @@ use model::NodeName;
 use model::desired::{Day, Effect, When};
 use std::collections::BTreeSet;
 
-/// Whether both claim the same thing at the same time.
+/// Returns whether both resources can hold the claimed item at the same time.
 pub(super) fn collide(claim: &Claim, first: &Holder<'_>, second: &Holder<'_>) -> bool {
     let (one, other) = (first.group, second.group);
     if !claim.is_of_cluster() {
@@ -17,21 +17,21 @@ pub(super) fn collide(claim: &Claim, first: &Holder<'_>, second: &Holder<'_>) ->
         return true;
     }
     let is_device = matches!(claim, Claim::Device(_));
-    // `/dev/sdb` of two nodes may be two disks, and one node can mount a disk at several places.
+    // `/dev/sdb` may be a different disk on each node, and one node can mount a disk at several mount points.
     let is_harmless = is_device && (share_no_node(one, other) || always_together(first, second));
     !is_harmless && !take_turns(one, other)
 }
 
-/// Whether a group can be told to avoid the other: not if both run everywhere or always together.
+/// Returns whether anti-affinity can separate the groups. It cannot if either is a clone or they are colocated.
 pub(super) fn may_be_kept_apart(first: &Holder<'_>, second: &Holder<'_>) -> bool {
     let (one, other) = (first.group, second.group);
     let is_clone = one.policy.clones.is_some() || other.policy.clones.is_some();
     first.place != second.place && !is_clone && !runs_with(one, other) && !runs_with(other, one)
 }
 
-/// These types are started only where nobody else has the thing, so a second one never works.
-fn is_guarded(holder: &Holder<'_>) -> bool {
-    let kind = holder.resource.spec.as_ref().map(|spec| spec.kind.as_str());
+/// Returns whether the type starts only if nothing else holds the item, so that a second resource never works.
+fn is_guarded(claimant: &Holder<'_>) -> bool {
+    let kind = claimant.resource.spec.as_ref().map(|spec| spec.kind.as_str());
     matches!(kind, Some("ip-address" | "physical-disk" | "ocf:heartbeat:IPaddr2"))
 }
 
@@ -44,9 +44,9 @@ fn share_no_node(one: &PlacedGroup, other: &PlacedGroup) -> bool {
 }
 
 fn refuse_each_other(one: &PlacedGroup, other: &PlacedGroup) -> bool {
-    let refuses = |who: &PlacedGroup, whom: &PlacedGroup| {
-        let name = whom.name.as_ref().map(|name| &name.value);
-        who.policy.never_with.iter().any(|target| Some(&target.value.group) == name)
+    let refuses = |group: &PlacedGroup, excluded: &PlacedGroup| {
+        let name = excluded.name.as_ref().map(|name| &name.value);
+        group.policy.never_with.iter().any(|target| Some(&target.value.group) == name)
     };
     refuses(one, other) || refuses(other, one)
 }
@@ -64,19 +64,19 @@ fn runs_with(one: &PlacedGroup, other: &PlacedGroup) -> bool {
     one.policy.runs_with.iter().any(|target| Some(&target.value.group) == name)
 }
 
-/// Whether their rules let them run at different hours of the week only.
+/// Returns whether the groups' rules never allow both to run in the same hour of the week.
 fn take_turns(one: &PlacedGroup, other: &PlacedGroup) -> bool {
     let hours = Day::ALL.into_iter().flat_map(|day| (0..24).map(move |hour| (day, hour)));
     let mut both = hours.filter(|(day, hour)| may_run(one, *day, *hour) && may_run(other, *day, *hour));
     both.next().is_none()
 }
 
-/// Whether no rule about times alone keeps the group offline then.
+/// Returns whether the group's purely time-based rules allow it to run in this hour.
 fn may_run(group: &PlacedGroup, day: Day, hour: u8) -> bool {
     let rules = group.policy.rules.iter().map(|rule| &rule.at.value);
-    let mut of_times = rules
+    let mut time_rules = rules
         .filter(|rule| rule.node.is_empty() && !rule.primary && rule.when.from.or(rule.when.until).is_none());
-    of_times.all(|rule| match rule.then {
+    time_rules.all(|rule| match rule.then {
         Effect::Only => holds(&rule.when, day, hour),
         Effect::Never => !holds(&rule.when, day, hour),
         Effect::Score(_) => true,

@@ -1,7 +1,7 @@
 //! Checks that groups that must share a node fit on one.
 //!
-//! A node that does not say how much it has is not limited, and a node need not be in the file at all. So
-//! it is an error only where the group's possible owners are listed, and each of them has a limit.
+//! A node without a declared capacity is unlimited, and nodes need not appear in the file. A shortage is
+//! therefore an error only if the possible owners are listed and each of them has a limit.
 
 use crate::check::circles::abridged;
 use crate::check::order::name;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The capacities of nodes.
 pub(super) struct Room<'n> {
     of: BTreeMap<&'n NodeName, &'n BTreeMap<String, u64>>,
-    /// Of that which every node of the file limits: who has most, and how much.
+    /// For each capacity that every node in the file limits, the node with the largest amount and that amount.
     largest: BTreeMap<&'n str, (&'n NodeName, u64)>,
 }
 
@@ -22,21 +22,21 @@ impl<'n> Room<'n> {
         let of: BTreeMap<_, _> = nodes.iter().map(|node| (&node.name.value, &node.spec.capacity)).collect();
         let named: BTreeSet<&str> =
             of.values().flat_map(|capacity| capacity.keys().map(String::as_str)).collect();
-        let mut room = Self { of, largest: BTreeMap::new() };
-        for what in named {
-            let most = room.most(what, room.of.keys().copied());
-            room.largest.extend(most.map(|most| (what, most)));
+        let mut capacities = Self { of, largest: BTreeMap::new() };
+        for key in named {
+            let most = capacities.most(key, capacities.of.keys().copied());
+            capacities.largest.extend(most.map(|most| (key, most)));
         }
-        room
+        capacities
     }
 
-    /// Who of these has most; nothing if one of them is not limited, or there is none.
-    fn most<'a>(&self, what: &str, nodes: impl Iterator<Item = &'a NodeName>) -> Option<(&'a NodeName, u64)> {
+    /// Returns the node with the largest amount, or `None` if any node is unlimited or there are no nodes.
+    fn most<'a>(&self, key: &str, nodes: impl Iterator<Item = &'a NodeName>) -> Option<(&'a NodeName, u64)> {
         let mut most: Option<(&NodeName, u64)> = None;
         for node in nodes {
-            let has = *self.of.get(node)?.get(what)?;
-            if most.is_none_or(|(_, so_far)| has > so_far) {
-                most = Some((node, has));
+            let available = *self.of.get(node)?.get(key)?;
+            if most.is_none_or(|(_, so_far)| available > so_far) {
+                most = Some((node, available));
             }
         }
         most
@@ -45,34 +45,34 @@ impl<'n> Room<'n> {
     pub(super) fn check(
         &self,
         groups: &[PlacedGroup],
-        here: &[usize],
+        colocated: &[usize],
         possible: Option<&BTreeSet<&NodeName>>,
         findings: &mut Findings<'_>,
     ) {
         let mut used: BTreeMap<&str, (u64, Vec<usize>)> = BTreeMap::new();
-        for place in here {
-            for (what, amount) in &groups[*place].policy.uses {
-                let (sum, by) = used.entry(&what.value.0).or_default();
-                // So much of every group in a file still fits 64 bits.
+        for index in colocated {
+            for (key, amount) in &groups[*index].policy.uses {
+                let (sum, by) = used.entry(&key.value.0).or_default();
+                // The limit on each amount keeps the sum over all groups within 64 bits.
                 *sum = sum.saturating_add(*amount);
-                by.push(*place);
+                by.push(*index);
             }
         }
-        for (what, (sum, by)) in used {
+        for (key, (sum, by)) in used {
             let most = match possible {
-                Some(possible) => self.most(what, possible.iter().copied()),
-                None => self.largest.get(what).copied(),
+                Some(possible) => self.most(key, possible.iter().copied()),
+                None => self.largest.get(key).copied(),
             };
-            let Some((node, has)) = most.filter(|(_, has)| *has < sum) else { continue };
-            let who = users(groups, &by);
-            let use_word = if by.len() == 1 { "uses" } else { "run together, and use" };
-            let (most_of, error) = match possible {
-                Some(_) => ("where it may run, the most", true),
-                None => ("of the nodes in this file, the most", false),
+            let Some((node, available)) = most.filter(|(_, available)| *available < sum) else { continue };
+            let label = users(groups, &by);
+            let use_word = if by.len() == 1 { "uses" } else { "run together and use" };
+            let (scope, error) = match possible {
+                Some(_) => ("the largest capacity among the possible owners", true),
+                None => ("the largest capacity among the nodes in this file", false),
             };
-            let message = format!("{who} {use_word} {sum} of `{what}`; {most_of} is {has}, on `{node}`");
-            let place = by.iter().flat_map(|place| &groups[*place].policy.uses);
-            let Some((at, _)) = place.into_iter().find(|(name, _)| name.value.0 == what) else { continue };
+            let message = format!("{label} {use_word} {sum} of `{key}`, but {scope} is {available} (on `{node}`)");
+            let uses = by.iter().flat_map(|index| &groups[*index].policy.uses);
+            let Some((at, _)) = uses.into_iter().find(|(name, _)| name.value.0 == key) else { continue };
             if error {
                 findings.error(&at.span, message);
             } else {
@@ -86,7 +86,7 @@ fn users(groups: &[PlacedGroup], by: &[usize]) -> String {
     match by {
         [one] => groups[*one].what(),
         _ => {
-            let names = by.iter().map(|place| format!("`{}`", name(groups, *place))).collect();
+            let names = by.iter().map(|index| format!("`{}`", name(groups, *index))).collect();
             format!("groups {}", abridged(names, ", "))
         }
     }

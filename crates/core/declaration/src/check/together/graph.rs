@@ -1,4 +1,4 @@
-//! The graph of items that must be on the same node as another.
+//! The colocation graph: which groups must run on the same node as others.
 
 use crate::check::links::Links;
 use crate::check::order::name;
@@ -6,15 +6,15 @@ use crate::findings::Findings;
 use crate::read::PlacedGroup;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Things that are somewhere: every group (a copy of it), and after those every group's primary. Those
-/// that are always at the same node are one, called by the first of them.
+/// Vertices `0..groups` are the groups (one instance, for a clone), and the next `groups` vertices are their
+/// primaries. Vertices that are always on the same node are merged into a set, whose root is its smallest index.
 pub(super) struct Graph {
     groups: usize,
-    /// Of each thing, another that is at the same node, up to one that names itself.
+    /// The union-find parent of each vertex. A root is its own parent.
     same: Vec<usize>,
-    /// Of the first of each: what else is where it is.
+    /// For each root, the other roots that must be on the same node.
     implies: BTreeMap<usize, Vec<usize>>,
-    /// Of the first of each: all of them.
+    /// For each root, the members of its set.
     members: BTreeMap<usize, Vec<usize>>,
     reached: BTreeSet<usize>,
 }
@@ -30,75 +30,75 @@ impl Graph {
             reached: BTreeSet::new(),
         };
         let mut implied = Vec::new();
-        for (place, others) in links.runs_with.iter().enumerate() {
+        for (index, others) in links.runs_with.iter().enumerate() {
             for link in others {
-                let there = graph.thing(link.to, link.primary);
+                let target = graph.thing(link.to, link.primary);
                 if is_single(&groups[link.to], link.primary) {
-                    graph.unite(place, there);
+                    graph.unite(index, target);
                 } else {
-                    implied.push((place, there));
+                    implied.push((index, target));
                 }
             }
         }
-        implied.extend((0..count).map(|place| (count + place, place)));
+        implied.extend((0..count).map(|index| (count + index, index)));
         for (from, to) in implied {
             let (from, to) = (graph.first(from), graph.first(to));
             if from != to {
                 graph.implies.entry(from).or_default().push(to);
             }
         }
-        for thing in 0..2 * count {
-            let first = graph.first(thing);
-            graph.members.entry(first).or_default().push(thing);
+        for vertex in 0..2 * count {
+            let root = graph.first(vertex);
+            graph.members.entry(root).or_default().push(vertex);
         }
         graph
     }
 
-    /// A group, or its primary.
+    /// Returns the vertex of a group or of its primary.
     fn thing(&self, group: usize, primary: bool) -> usize {
         if primary { self.groups + group } else { group }
     }
 
-    /// Whether nothing before this in the file is always at the same node.
-    pub(super) fn is_first(&mut self, thing: usize) -> bool {
-        self.first(thing) == thing
+    /// Returns whether no earlier vertex is always on the same node as this one.
+    pub(super) fn is_first(&mut self, vertex: usize) -> bool {
+        self.first(vertex) == vertex
     }
 
-    /// The groups that are at a node because this thing is there, in the file's order.
-    pub(super) fn reached(&mut self, thing: usize) -> Vec<usize> {
-        let start = self.first(thing);
+    /// Returns the groups that must be on the same node as this vertex, in file order.
+    pub(super) fn reached(&mut self, vertex: usize) -> Vec<usize> {
+        let start = self.first(vertex);
         self.reached = BTreeSet::from([start]);
         let mut open = vec![start];
-        while let Some(one) = open.pop() {
-            for next in self.implies.get(&one).into_iter().flatten() {
+        while let Some(current) = open.pop() {
+            for next in self.implies.get(&current).into_iter().flatten() {
                 if self.reached.insert(*next) {
                     open.push(*next);
                 }
             }
         }
-        let all = self.reached.iter().filter_map(|first| self.members.get(first)).flatten();
-        let mut groups: Vec<usize> = all.copied().filter(|thing| *thing < self.groups).collect();
+        let all = self.reached.iter().filter_map(|root| self.members.get(root)).flatten();
+        let mut groups: Vec<usize> = all.copied().filter(|vertex| *vertex < self.groups).collect();
         groups.sort_unstable();
         groups
     }
 
-    /// Whether a group, or its primary, was among what was last reached.
+    /// Returns whether a group, or its primary, was reached by the last call to `colocated_groups`.
     pub(super) fn is_here(&self, group: usize, primary: bool) -> bool {
-        let mut thing = self.thing(group, primary);
-        while self.same[thing] != thing {
-            thing = self.same[thing];
+        let mut vertex = self.thing(group, primary);
+        while self.same[vertex] != vertex {
+            vertex = self.same[vertex];
         }
-        self.reached.contains(&thing)
+        self.reached.contains(&vertex)
     }
 
-    fn first(&mut self, thing: usize) -> usize {
-        let mut first = thing;
-        while self.same[first] != first {
-            // Each walk shortens the way for the next.
-            self.same[first] = self.same[self.same[first]];
-            first = self.same[first];
+    fn first(&mut self, vertex: usize) -> usize {
+        let mut root = vertex;
+        while self.same[root] != root {
+            // Path halving speeds up later lookups.
+            self.same[root] = self.same[self.same[root]];
+            root = self.same[root];
         }
-        first
+        root
     }
 
     fn unite(&mut self, one: usize, other: usize) {
@@ -107,47 +107,47 @@ impl Graph {
     }
 }
 
-/// Whether there is one place where it runs.
+/// Returns whether the group, or its primary, runs on only one node.
 pub(in crate::check) fn is_single(group: &PlacedGroup, primary: bool) -> bool {
     group.policy.clones.as_ref().is_none_or(|clones| primary && clones.value.primaries == 1)
 }
 
-/// Why two groups are at the same node, step by step: "`a` runs with `b` (line 7), …". Empty if they are
-/// the same, or only a third one says so.
+/// Describes the chain of links that colocates two groups: "`a` runs with `b` (line 7), …". The result is
+/// empty if the groups are the same or no chain connects them.
 pub(super) fn why(
     groups: &[PlacedGroup],
     links: &Links<'_>,
-    here: &[usize],
+    colocated: &[usize],
     from: usize,
     to: usize,
     findings: &Findings<'_>,
 ) -> String {
     let mut neighbours: BTreeMap<usize, Vec<(usize, String)>> = BTreeMap::new();
-    for place in here {
-        for link in &links.runs_with[*place] {
+    for index in colocated {
+        for link in &links.runs_with[*index] {
             let line = findings.line(link.span);
             let primary = if link.primary { ":primary" } else { "" };
-            let (one, other) = (name(groups, *place), name(groups, link.to));
+            let (one, other) = (name(groups, *index), name(groups, link.to));
             let step = format!("`{one}` runs with `{other}{primary}` (line {line})");
-            neighbours.entry(*place).or_default().push((link.to, step.clone()));
-            neighbours.entry(link.to).or_default().push((*place, step));
+            neighbours.entry(*index).or_default().push((link.to, step.clone()));
+            neighbours.entry(link.to).or_default().push((*index, step));
         }
     }
     let mut came_from: BTreeMap<usize, (usize, &str)> = BTreeMap::new();
     let mut open = VecDeque::from([from]);
-    while let Some(place) = open.pop_front() {
-        for (next, step) in neighbours.get(&place).into_iter().flatten() {
+    while let Some(index) = open.pop_front() {
+        for (next, step) in neighbours.get(&index).into_iter().flatten() {
             if *next != from && !came_from.contains_key(next) {
-                came_from.insert(*next, (place, step));
+                came_from.insert(*next, (index, step));
                 open.push_back(*next);
             }
         }
     }
     let mut steps = Vec::new();
-    let mut place = to;
-    while let Some((before, step)) = came_from.get(&place) {
+    let mut index = to;
+    while let Some((before, step)) = came_from.get(&index) {
         steps.push((*step).to_owned());
-        place = *before;
+        index = *before;
     }
     steps.reverse();
     crate::check::circles::abridged(steps, ", ")

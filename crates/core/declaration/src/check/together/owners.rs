@@ -9,34 +9,34 @@ use crate::read::PlacedGroup;
 use model::NodeName;
 use std::collections::BTreeSet;
 
-/// Which pairs were told already.
+/// Tracks the pairs of groups that were already reported.
 #[derive(Default)]
 pub(super) struct Owners {
     told: BTreeSet<(usize, usize)>,
 }
 
 impl Owners {
-    /// The nodes that may have all of these groups; nothing: every one. What is empty was told.
+    /// Returns the common possible owners, or `None` if any node is allowed. An empty set is reported as an error.
     pub(super) fn check<'g>(
         &mut self,
         groups: &'g [PlacedGroup],
         links: &Links<'_>,
-        here: &[usize],
+        colocated: &[usize],
         findings: &mut Findings<'_>,
     ) -> Option<BTreeSet<&'g NodeName>> {
         let mut common: Option<BTreeSet<&NodeName>> = None;
-        let limited = here.iter().copied().filter(|place| !groups[*place].possible.is_empty());
-        for place in limited.clone() {
-            let own = possible(&groups[place]);
+        let limited = colocated.iter().copied().filter(|index| !groups[*index].possible.is_empty());
+        for index in limited.clone() {
+            let own = possible(&groups[index]);
             let rest = match common {
                 None => own,
                 Some(before) => before.intersection(&own).copied().collect(),
             };
             if rest.is_empty() {
-                let mut earlier = limited.clone().take_while(|other| *other != place);
+                let mut earlier = limited.clone().take_while(|other| *other != index);
                 let other =
-                    earlier.find(|other| possible(&groups[*other]).is_disjoint(&possible(&groups[place])));
-                self.report(groups, links, here, (place, other), findings);
+                    earlier.find(|other| possible(&groups[*other]).is_disjoint(&possible(&groups[index])));
+                self.report(groups, links, colocated, (index, other), findings);
                 return Some(rest);
             }
             common = Some(rest);
@@ -48,33 +48,34 @@ impl Owners {
         &mut self,
         groups: &[PlacedGroup],
         links: &Links<'_>,
-        here: &[usize],
-        (place, other): (usize, Option<usize>),
+        colocated: &[usize],
+        (index, other): (usize, Option<usize>),
         findings: &mut Findings<'_>,
     ) {
-        if !self.told.insert((place, other.unwrap_or(place))) {
+        if !self.told.insert((index, other.unwrap_or(index))) {
             return;
         }
-        let group = &groups[place];
+        let group = &groups[index];
         let Some(first) = group.possible.first() else { return };
         let own = abridged(names(group), ", ");
         let message = match other {
             Some(other) => {
-                let chain = why(groups, links, here, place, other, findings);
+                let chain = why(groups, links, colocated, index, other, findings);
                 let line = groups[other].possible.first().map_or(0, |at| findings.line(&at.span));
                 format!(
-                    "no node may have both {} (possible owners: {own}) and {} (line {line}: {}), and they \
-                     have to be on one: {chain}",
+                    "{} (possible owners: {own}) and {} (line {line}: {}) have no possible owner in common, but \
+                     must run on the same node: {chain}",
                     group.what(),
                     groups[other].what(),
                     abridged(names(&groups[other]), ", ")
                 )
             }
             None => {
-                let others = here.iter().filter(|other| **other != place);
+                let others = colocated.iter().filter(|other| **other != index);
                 let others = others.map(|other| format!("`{}`", name(groups, *other))).collect();
                 format!(
-                    "no node may have {} (possible owners: {own}) and everything that has to be where it is: {}",
+                    "{} (possible owners: {own}) has no possible owner in common with all the groups that must \
+                     run on the same node: {}",
                     group.what(),
                     abridged(others, ", ")
                 )

@@ -1,4 +1,4 @@
-//! Checks that no group refuses another with which it must share a node.
+//! Checks that no group excludes another group that it is colocated with.
 
 use super::graph::{Graph, why};
 use crate::check::links::{Link, Links};
@@ -7,7 +7,7 @@ use crate::findings::Findings;
 use crate::read::PlacedGroup;
 use std::collections::BTreeSet;
 
-/// What was told already, by the place where it is said.
+/// Tracks the exclusions that were already reported, by their byte offsets.
 #[derive(Default)]
 pub(super) struct Refusals {
     told: BTreeSet<usize>,
@@ -19,16 +19,16 @@ impl Refusals {
         groups: &[PlacedGroup],
         links: &Links<'_>,
         graph: &Graph,
-        here: &[usize],
+        colocated: &[usize],
         findings: &mut Findings<'_>,
     ) {
-        for place in here {
-            let hard = links.never_with[*place].iter().map(|link| (link, "never runs with"));
-            let soft = links.anti_affinity[*place].iter().map(|link| (link, "should keep away from"));
-            for (link, words) in hard.chain(soft) {
+        for index in colocated {
+            let hard = links.never_with[*index].iter().map(|link| (link, "never runs with"));
+            let soft = links.anti_affinity[*index].iter().map(|link| (link, "has anti-affinity with"));
+            for (link, relation) in hard.chain(soft) {
                 if graph.is_here(link.to, link.primary) && self.told.insert(link.span.start) {
-                    let message = message(groups, links, here, *place, link, words, findings);
-                    if words == "never runs with" {
+                    let message = message(groups, links, colocated, *index, link, relation, findings);
+                    if relation == "never runs with" {
                         findings.error(link.span, message);
                     } else {
                         findings.warning(link.span, message);
@@ -42,14 +42,14 @@ impl Refusals {
 fn message(
     groups: &[PlacedGroup],
     links: &Links<'_>,
-    here: &[usize],
-    place: usize,
+    colocated: &[usize],
+    index: usize,
     link: &Link<'_>,
-    words: &str,
+    relation: &str,
     findings: &Findings<'_>,
 ) -> String {
     let primary = if link.primary { ":primary" } else { "" };
-    let chain = why(groups, links, here, place, link.to, findings);
-    let (one, other) = (name(groups, place), name(groups, link.to));
-    format!("group `{one}` {words} `{other}{primary}`, and has to be where that is: {chain}")
+    let chain = why(groups, links, colocated, index, link.to, findings);
+    let (one, other) = (name(groups, index), name(groups, link.to));
+    format!("group `{one}` {relation} `{other}{primary}`, but must run on the same node: {chain}")
 }
