@@ -1,5 +1,5 @@
-//! The functions that the library may call, from any of its threads, at any time.
-#![allow(unsafe_code, reason = "foreign code calls these, with pointers of its own")]
+//! Callbacks that the plug-in may invoke from any of its threads at any time.
+#![allow(unsafe_code, reason = "foreign code calls these functions with raw pointers")]
 
 use crate::main_loop::Event;
 use crate::text;
@@ -9,7 +9,7 @@ use std::io::Write as _;
 use std::sync::mpsc::Sender;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-/// Given to the library at its start-up.
+/// The callback table passed to the plug-in's startup function.
 pub(crate) static HOST: Host = Host {
     size: size_of::<Host>() as u32,
     abi_oldest: ABI_OLDEST,
@@ -18,17 +18,17 @@ pub(crate) static HOST: Host = Host {
     failed: Some(failed),
 };
 
-/// The library is given no word of its own to hand back, so whom to tell is known to the whole process.
+/// The channel to the main loop. It is global because the callbacks receive no context pointer.
 static EVENTS: OnceLock<Mutex<Sender<Event>>> = OnceLock::new();
 
-/// From now on the main loop hears of failures.
+/// Sets the channel on which the `failed` callback notifies the main loop.
 pub(crate) fn tell_of_failures(events: Sender<Event>) {
-    // There is one main loop; a second one would be refused.
+    // There is only one main loop. A second call has no effect.
     let _ = EVENTS.set(Mutex::new(events));
 }
 
 unsafe extern "C" fn log(resource: *const c_char, line: *const c_char) {
-    // SAFETY: the header asks for texts that end with a zero byte; null is expected.
+    // SAFETY: the header requires null-terminated strings; `read_lossy` accepts a null pointer.
     let line = unsafe { text::read_lossy(line) };
     let line = if resource.is_null() {
         format!("{line}\n")
@@ -40,7 +40,7 @@ unsafe extern "C" fn log(resource: *const c_char, line: *const c_char) {
 }
 
 unsafe extern "C" fn failed(group: *const c_char, name: *const c_char, why: *const c_char) {
-    // SAFETY: the header asks for texts that end with a zero byte; null is expected.
+    // SAFETY: the header requires null-terminated strings; `read_lossy` accepts a null pointer.
     let (group, name) = unsafe { (text::read_lossy(group), text::read_lossy(name)) };
     let why = if why.is_null() {
         String::new()

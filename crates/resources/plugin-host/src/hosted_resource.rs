@@ -1,10 +1,10 @@
-//! One resource: its waiting calls, its running call with its deadline, and its next health check.
+//! The state of one resource: queued calls, the running call and its deadline, and the next health check.
 //!
-//! * One call at a time, in the order in which they were asked for.
-//! * A call cannot be cut short: foreign code comes back when it likes. Whoever cancels one gets the
-//!   answer at once, and the resource stays busy until it is back, or at its deadline ends the process.
-//! * `terminate` does not wait for what runs, and what waits is forgotten.
-//! * While the resource is watched it is looked at, and what changes is told once.
+//! * Calls run one at a time, in the order in which they were requested.
+//! * A call into foreign code cannot be interrupted. A cancelled call gets its response immediately, but the
+//!   resource stays busy until the call returns. If the call misses its deadline, the process exits.
+//! * `terminate` does not wait for the running call, and it cancels all queued calls.
+//! * A watched resource is checked periodically, and each change of its health is reported once.
 
 use crate::library::NativeType;
 use crate::main_loop::{HostContext, noticed_by};
@@ -16,13 +16,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Giving a handle back frees memory and closes files. What takes longer hangs.
+/// Closing a handle only frees memory and closes files, so a `close` that takes longer is considered hung.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(30);
 
-/// A deadline that the clock cannot hold is as good as this one: a century.
+/// One century. Replaces a timeout that would overflow `Instant`.
 const FOREVER: Duration = Duration::from_secs(3_153_600_000);
 
-/// A call.
+/// A requested call. `deadline` is measured from the moment the call starts.
 pub(crate) struct Request {
     pub(crate) verb: Verb,
     pub(crate) deadline: Duration,
@@ -32,11 +32,11 @@ pub(crate) struct Request {
 pub(crate) struct HostedResource {
     instance: Arc<Instance>,
     kind: Result<Arc<NativeType>, Outcome>,
-    /// Nothing before the first call.
+    /// `None` before the first call.
     worker: Option<Worker>,
     waiting: VecDeque<(u64, Request)>,
     running: Option<Running>,
-    /// `terminate`, beside what runs.
+    /// A `terminate` call that runs concurrently with `running`.
     terminating: Option<Running>,
     watch: Option<Watch>,
     closing: bool,
@@ -49,23 +49,23 @@ struct Running {
     until: Instant,
 }
 
-/// Who waits for what is running.
+/// The destination of a running call's result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answers {
     Call(u64),
     Look(NoticedBy),
-    /// It was cancelled.
+    /// The call was cancelled and has already had its response.
     Nobody,
-    /// What is open is being closed.
+    /// The handle is being closed, which needs no response.
     Close,
 }
 
 struct Watch {
     looks_alive: Option<Instant>,
     is_alive: Option<Instant>,
-    /// Whether the last thing that was told, or expected, is that it runs.
+    /// Whether the resource was last reported as running. Initially assumed to be true.
     good: bool,
-    /// The library said that it failed, and why: to be looked at now.
+    /// The reason that the plug-in passed to the `failed` callback. Triggers an immediate health check.
     said: Option<String>,
 }
 
@@ -91,7 +91,7 @@ impl HostedResource {
         }
     }
 
-    /// From now on it is this. The next call closes what is open and opens it anew.
+    /// Replaces the definition of the resource. If it has changed, the next call closes and reopens the handle.
     pub(crate) fn becomes(&mut self, instance: Instance, kind: Result<Arc<NativeType>, Outcome>) {
         self.closing = false;
         if *self.instance != instance {
@@ -104,9 +104,9 @@ impl HostedResource {
         self.closing
     }
 
-    /// Forgets it; true: at once.
+    /// Starts closing the resource. Returns true if it has no worker, and can therefore be removed immediately.
     pub(crate) fn close(&mut self, context: &mut HostContext) -> bool {
-        self.forget_what_waits("it was closed", context);
+        self.forget_what_waits("the resource was closed", context);
         self.watch = None;
         self.closing = true;
         if self.running.is_none() && self.terminating.is_none() {
@@ -125,15 +125,15 @@ impl HostedResource {
         });
     }
 
-    pub(crate) fn said_to_have_failed(&mut self, why: String) {
+    pub(crate) fn said_to_have_failed(&mut self, reason: String) {
         if let Some(watch) = &mut self.watch {
-            watch.said = Some(why);
+            watch.said = Some(reason);
         }
     }
 
     pub(crate) fn call(&mut self, call: u64, request: Request, context: &mut HostContext) {
         if request.verb == Verb::Terminate {
-            self.forget_what_waits("it was overtaken by `terminate`", context);
+            self.forget_what_waits("`terminate` superseded it", context);
             if self.running.is_some() && self.terminating.is_none() {
                 self.terminate_beside(call, &request, context);
                 return;
@@ -156,29 +156,29 @@ impl HostedResource {
         }
     }
 
-    fn forget_what_waits(&mut self, why: &str, context: &mut HostContext) {
+    fn forget_what_waits(&mut self, reason: &str, context: &mut HostContext) {
         for (call, request) in std::mem::take(&mut self.waiting) {
-            let why = format!("`{}` was not begun: {why}", request.verb);
-            context.answer(call, Outcome::failed(Failure::Cancelled, why), Duration::ZERO);
+            let reason = format!("`{}` was not started because {reason}", request.verb);
+            context.answer(call, Outcome::failed(Failure::Cancelled, reason), Duration::ZERO);
         }
     }
 
-    pub(crate) fn cancel(&mut self, wanted: u64, context: &mut HostContext) {
+    pub(crate) fn cancel(&mut self, call_id: u64, context: &mut HostContext) {
         let cancelled = |verb: Verb| Outcome::failed(Failure::Cancelled, format!("`{verb}` was cancelled"));
         for running in self.running.iter_mut().chain(self.terminating.iter_mut()) {
-            if running.answers == Answers::Call(wanted) {
+            if running.answers == Answers::Call(call_id) {
                 running.answers = Answers::Nobody;
-                context.answer(wanted, cancelled(running.verb), running.began.elapsed());
+                context.answer(call_id, cancelled(running.verb), running.began.elapsed());
             }
         }
-        if let Some(at) = self.waiting.iter().position(|(call, _)| *call == wanted)
-            && let Some((call, request)) = self.waiting.remove(at)
+        if let Some(index) = self.waiting.iter().position(|(call, _)| *call == call_id)
+            && let Some((call, request)) = self.waiting.remove(index)
         {
             context.answer(call, cancelled(request.verb), Duration::ZERO);
         }
     }
 
-    /// Begins what waits, if nothing runs.
+    /// If no call is running, starts the next queued call, or else the pending close.
     fn begin(&mut self, context: &mut HostContext) {
         while self.running.is_none() && self.terminating.is_none() {
             if let Some((call, request)) = self.waiting.pop_front() {
@@ -217,7 +217,7 @@ impl HostedResource {
         Ok(())
     }
 
-    /// Something came back; true: the resource is closed and can be forgotten.
+    /// Handles a call that has returned. Returns true if the resource is now closed and can be removed.
     pub(crate) fn done(&mut self, by: By, outcome: Outcome, context: &mut HostContext) -> bool {
         let finished = match by {
             By::Terminator => self.terminating.take(),
@@ -228,7 +228,7 @@ impl HostedResource {
                 if self.closing {
                     return true;
                 }
-                // It was opened again meanwhile.
+                // The resource was reopened while the handle was being closed.
                 None
             }
         };
@@ -245,25 +245,25 @@ impl HostedResource {
 
     fn noticed(&mut self, outcome: Outcome, noticed_by: NoticedBy, context: &mut HostContext) {
         let Some(watch) = &mut self.watch else { return };
-        let was_good = std::mem::replace(&mut watch.good, outcome.is_good());
-        if was_good != outcome.is_good() {
+        let was_healthy = std::mem::replace(&mut watch.good, outcome.is_good());
+        if was_healthy != outcome.is_good() {
             let id = self.instance.id.clone();
             context.send(&FromMonitor::Changed { id, outcome, noticed_by, left_out: 0 });
         }
     }
 
-    /// The next moment at which something is due here.
+    /// The earliest call deadline or, if no call is running, the time of the next health check.
     pub(crate) fn next_moment(&self) -> Option<Instant> {
-        let ends = self.running.iter().chain(&self.terminating).map(|running| running.until);
+        let deadlines = self.running.iter().chain(&self.terminating).map(|running| running.until);
         let idle = self.running.is_none() && self.terminating.is_none();
-        let looks = self.watch.iter().filter(|_| idle).flat_map(|watch| {
-            let said = watch.said.as_ref().map(|_| Instant::now());
-            watch.looks_alive.into_iter().chain(watch.is_alive).chain(said)
+        let checks = self.watch.iter().filter(|_| idle).flat_map(|watch| {
+            let reported_failure = watch.said.as_ref().map(|_| Instant::now());
+            watch.looks_alive.into_iter().chain(watch.is_alive).chain(reported_failure)
         });
-        ends.chain(looks).min()
+        deadlines.chain(checks).min()
     }
 
-    /// Takes a look, if one is due and nothing runs.
+    /// Starts a health check if one is due and no call is running.
     pub(crate) fn look_if_due(&mut self, now: Instant, context: &mut HostContext) {
         if self.running.is_some() || self.terminating.is_some() {
             return;
@@ -278,14 +278,14 @@ impl HostedResource {
         if is_alive {
             watch.is_alive = interval(now, checks.is_alive_ms);
         }
-        let said = watch.said.take();
-        // The thorough look is worth the cheap one too.
-        let (verb, deadline_ms) = match is_alive || said.is_some() {
+        let reported_failure = watch.said.take();
+        // `is-alive` is the thorough check, so it also covers a `looks-alive` that is due.
+        let (verb, deadline_ms) = match is_alive || reported_failure.is_some() {
             true => (Verb::IsAlive, checks.is_alive_deadline_ms),
             false if looks_alive => (Verb::LooksAlive, checks.looks_alive_deadline_ms),
             false => return,
         };
-        let by = if said.is_some() { NoticedBy::Event } else { noticed_by(verb) };
+        let by = if reported_failure.is_some() { NoticedBy::Event } else { noticed_by(verb) };
         let deadline = Duration::from_millis(deadline_ms);
         let request = Request { verb, deadline, arguments: BTreeMap::new() };
         if let Err(outcome) = self.run(Answers::Look(by), request, context) {
@@ -293,23 +293,23 @@ impl HostedResource {
         }
     }
 
-    /// Whether something here is past its deadline: it is told so, and what it is comes back in words.
+    /// If a call has missed its deadline, reports the timeout and returns a description of the call.
     pub(crate) fn hung(&mut self, now: Instant, context: &mut HostContext) -> Option<String> {
-        let is_late = |running: &&mut Option<Running>| running.as_ref().is_some_and(|it| it.until <= now);
-        let late = [&mut self.running, &mut self.terminating].into_iter().find(is_late)?.take()?;
-        let ms = late.until.saturating_duration_since(late.began).as_millis();
-        let verb = if late.answers == Answers::Close { "close" } else { late.verb.as_str() };
-        let why = format!("`{verb}` did not come back within {ms} ms, and its process was ended");
-        let outcome = Outcome::failed(Failure::TimedOut, why);
-        match late.answers {
-            Answers::Call(call) => context.answer(call, outcome, late.began.elapsed()),
+        let is_late = |slot: &&mut Option<Running>| slot.as_ref().is_some_and(|call| call.until <= now);
+        let overdue = [&mut self.running, &mut self.terminating].into_iter().find(is_late)?.take()?;
+        let timeout = model::HumanDuration(overdue.until.saturating_duration_since(overdue.began));
+        let verb = if overdue.answers == Answers::Close { "close" } else { overdue.verb.as_str() };
+        let reason = format!("`{verb}` did not return within {timeout}, so the plug-in host exited");
+        let outcome = Outcome::failed(Failure::TimedOut, reason);
+        match overdue.answers {
+            Answers::Call(call) => context.answer(call, outcome, overdue.began.elapsed()),
             Answers::Look(noticed_by) => self.noticed(outcome, noticed_by, context),
             Answers::Nobody | Answers::Close => {}
         }
         Some(format!("`{verb}` of {}", self.instance.id))
     }
 
-    /// The process ends: whoever waits for an answer gets this one.
+    /// Responds to all running and queued calls with `outcome`. Called before the process exits.
     pub(crate) fn fail_all(&mut self, outcome: &Outcome, context: &mut HostContext) {
         for running in self.running.take().into_iter().chain(self.terminating.take()) {
             if let Answers::Call(call) = running.answers {
@@ -323,5 +323,5 @@ impl HostedResource {
 }
 
 fn no_thread(error: &io::Error) -> Outcome {
-    Outcome::failed(Failure::Generic, format!("no thread can be started for it: {error}"))
+    Outcome::failed(Failure::Generic, format!("could not start a thread for the resource: {error}"))
 }

@@ -1,7 +1,7 @@
-//! The library: loaded, started up, and its tables read.
+//! Loads the plug-in's library, calls its startup function and reads its tables.
 //!
-//! What the tables say is copied and checked before anybody uses it. Pointers that are not null are
-//! believed: one that points nowhere ends this process, which is what it is for.
+//! The contents of the tables are copied and validated before use. Non-null pointers are trusted: an invalid
+//! one crashes only this process, which exists to contain such faults.
 #![allow(unsafe_code, reason = "loading runs foreign code, and its tables are read through pointers")]
 
 mod tables;
@@ -18,15 +18,15 @@ use std::path::Path;
 use std::sync::Arc;
 pub(crate) use tables::NativeType;
 
-/// A library that can be used.
+/// A successfully loaded plug-in.
 pub(crate) struct Plugin {
     pub(crate) name: String,
     pub(crate) version: String,
-    /// By name; the error is why a type cannot be used.
+    /// The resource types by name. An error is the reason why that type cannot be used.
     pub(crate) types: BTreeMap<TypeName, Result<Arc<NativeType>, String>>,
 }
 
-/// Why it cannot be used.
+/// The reasons why a plug-in cannot be used, and the stage that failed.
 #[derive(Debug)]
 pub(crate) struct LoadError {
     pub(crate) stage: LoadStage,
@@ -39,60 +39,60 @@ impl LoadError {
     }
 }
 
-/// Loads a library and calls its start-up function. May never return.
+/// Loads a library and calls its startup function. Runs foreign code, so it may never return.
 pub(crate) fn load(path: &Path) -> Result<Plugin, LoadError> {
-    let not_loaded = |what: &str, error: &libloading::Error| {
-        let why = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        LoadError::new(LoadStage::Load, format!("{what}{why}"))
+    let load_error = |prefix: &str, error: &libloading::Error| {
+        let reason = error.source().map_or_else(|| error.to_string(), ToString::to_string);
+        LoadError::new(LoadStage::Load, format!("{prefix}{reason}"))
     };
-    // All symbols now: one that is missing fails here, and not in the middle of a call. Its own symbols
-    // stay its own.
-    // SAFETY: this runs the library's constructors. That they may do anything is why this process is.
+    // `RTLD_NOW` makes a missing symbol fail here instead of in the middle of a call. `RTLD_LOCAL` keeps the
+    // library's symbols out of the global namespace.
+    // SAFETY: this runs the library's constructors, which may do anything. This process exists to isolate them.
     let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL) };
-    let library = library.map_err(|error| not_loaded("", &error))?;
-    // SAFETY: the header gives this name two numbers; where they are is all that is taken here.
+    let library = library.map_err(|error| load_error("", &error))?;
+    // SAFETY: the header declares this symbol as two `uint32_t`. Only its address is taken here.
     let range = unsafe { library.get::<*const [u32; 2]>(abi::ABI_SYMBOL.as_bytes()) };
     let range = range.ok().map(|symbol| {
-        // SAFETY: the loader found it, so it is mapped; it is read as what the header says it is.
+        // SAFETY: the loader resolved the symbol, so it is mapped. It is read with the type from the header.
         unsafe { symbol.read_unaligned() }
     });
-    // SAFETY: the header gives this name this function.
+    // SAFETY: the header declares this symbol with this function signature.
     let startup = unsafe { library.get::<abi::Startup>(abi::STARTUP_SYMBOL.as_bytes()) };
-    let startup = *startup.map_err(|error| not_loaded("it is no plug-in of Steadfast: ", &error))?;
-    // It is never unloaded: its threads may be anywhere.
+    let startup = *startup.map_err(|error| load_error("the library is not a Steadfast plug-in: ", &error))?;
+    // Never unload the library, because its threads may still be executing its code.
     std::mem::forget(library);
     if let Some([oldest, newest]) = range
         && (oldest > newest || newest < ABI_OLDEST || oldest > ABI_NEWEST)
     {
         return Err(LoadError::new(LoadStage::Startup, mismatch(&format!("{oldest} to {newest}"), newest)));
     }
-    let mut room = Room::new();
-    let (text, size) = room.parts();
-    // SAFETY: the function that the header describes, called as it says: a structure that lives for ever,
-    // and room of the size that is told.
-    let answer = unsafe { startup(&raw const HOST, text, size) };
-    if answer.is_null() {
-        let why = match room.text() {
-            none if none.is_empty() => "its start-up failed, and did not say why".to_owned(),
-            why => format!("its start-up failed: {why}"),
+    let mut buffer = Room::new();
+    let (text, size) = buffer.parts();
+    // SAFETY: the function is called as the header specifies, with a static callback table and a buffer of
+    // `size` bytes.
+    let table = unsafe { startup(&raw const HOST, text, size) };
+    if table.is_null() {
+        let reason = match buffer.text() {
+            empty if empty.is_empty() => "the startup function failed without giving a reason".to_owned(),
+            reason => format!("the startup function failed ({reason})"),
         };
-        return Err(LoadError::new(LoadStage::Startup, why));
+        return Err(LoadError::new(LoadStage::Startup, reason));
     }
-    // SAFETY: not null, from the function whose answer is such a table, which lives as long as the
-    // library: for ever.
-    let plugin = unsafe { tables::plugin(answer) };
+    // SAFETY: the pointer is not null, and the startup function returns a plug-in table that lives as long as
+    // the library, which is never unloaded.
+    let plugin = unsafe { tables::plugin(table) };
     plugin.map_err(|problems| LoadError { stage: LoadStage::Startup, problems })
 }
 
-/// Both ranges, and who has to follow.
-fn mismatch(library: &str, newest: u32) -> String {
-    let which = if newest < ABI_OLDEST {
-        "the library is too old: install a newer version of the plug-in"
+/// Describes an ABI version mismatch: the versions of both sides, and which side to change.
+fn mismatch(library_versions: &str, newest: u32) -> String {
+    let advice = if newest < ABI_OLDEST {
+        "the library is too old, so install a newer version of the plug-in"
     } else {
-        "the library is too new: install an older version of the plug-in, or a newer Steadfast"
+        "the library is too new, so install an older version of the plug-in or upgrade Steadfast"
     };
     format!(
-        "it speaks versions {library} of the plug-ins' interface, and this node {ABI_OLDEST} to \
-         {ABI_NEWEST}; {which}"
+        "the library supports plug-in ABI versions {library_versions}, but this node supports {ABI_OLDEST} to \
+         {ABI_NEWEST}; {advice}"
     )
 }

@@ -1,22 +1,22 @@
-//! `steadfast-plugin-host LIBRARY`: loads one native plug-in, and serves its resource types.
+//! `steadfast-plugin-host LIBRARY`: loads one native plug-in and serves its resource types.
 //!
-//! The daemon is statically linked, which is why it starts where libraries are broken, and why it cannot
-//! load any. This program can, and does nothing else: a socket to the daemon is its standard input, the
-//! library its only argument. It speaks the protocol of the resource monitors (crate `resource-api`).
+//! The daemon is statically linked, so it starts even if shared libraries are broken, but it cannot load any.
+//! This program loads one on its behalf. The library is its only argument, and its standard input is a socket
+//! to the daemon, on which it speaks the resource monitor protocol (crate `resource-api`).
 //!
-//! * [`main_loop`] is the main loop: one thread that owns everything, and is told everything as an event. It
-//!   never calls the library, so it answers whatever the library does.
-//! * [`hosted_resource`] is one resource: what waits, what runs and until when, and when to look next.
-//! * [`worker`] is the thread of one resource, on which the library's functions are called.
-//! * [`library`] loads the library, starts it up, and reads its tables with suspicion.
-//! * [`callbacks`] is what the library may call.
+//! * [`main_loop`] is a single thread that owns all state and receives all input as events. It never calls the
+//!   library, so it keeps responding even if the library blocks.
+//! * [`hosted_resource`] tracks one resource: queued calls, the running call's deadline and the next health check.
+//! * [`worker`] is the per-resource thread that calls the library's functions.
+//! * [`library`] loads the library, calls its startup function and validates its tables.
+//! * [`callbacks`] contains the functions that the library may call.
 //!
-//! The library shares the process: what it overwrites is overwritten. So nothing here is kept over the
-//! end of the process, the daemon trusts no frame from it, and a call that does not come back ends the
-//! process (why, the header `steadfast_plugin.h` says). Before this program is started, the daemon has
-//! had the library's files checked without running anything of them (crate `elf`).
+//! The library shares this address space and can corrupt any of it. Therefore no state here outlives the
+//! process, the daemon treats every frame from it as untrusted, and the process exits if a call misses its
+//! deadline (`steadfast_plugin.h` explains why). Before starting this program, the daemon checks the library's
+//! files without executing any of their code (crate `elf`).
 //!
-//! Deliberately absent: an asynchronous runtime. Foreign code blocks, and needs threads anyway.
+//! There is deliberately no asynchronous runtime: foreign code blocks, so it needs threads anyway.
 
 mod callbacks;
 mod hosted_resource;
@@ -45,17 +45,17 @@ fn main() {
             code
         }
     };
-    // Not by way of the library's own exit handlers, which may hang while its threads run.
+    // Skip the library's exit handlers, which may hang while its threads are running.
     stdio::end(code);
 }
 
-/// Why there is nothing to serve.
+/// An error that prevents the main loop from starting, with the exit code for it.
 struct Ending {
     code: u8,
     why: String,
 }
 
-/// Makes events of the daemon's messages, until the daemon is gone.
+/// Forwards the daemon's messages to the main loop until the connection closes or fails.
 fn forward(reader: &mut Reader, events: &mpsc::Sender<Event>) {
     loop {
         let event = match reader.next() {
@@ -71,41 +71,41 @@ fn forward(reader: &mut Reader, events: &mpsc::Sender<Event>) {
 }
 
 fn serve() -> Result<u8, Ending> {
-    let protocol = |why: String| Ending { code: exit::PROTOCOL, why };
+    let protocol_error = |why: String| Ending { code: exit::PROTOCOL, why };
     let mut arguments = std::env::args_os().skip(1);
     let (Some(library), None) = (arguments.next().map(PathBuf::from), arguments.next()) else {
-        let why = "expected one argument, the path of a plug-in's library, and a socket of a \
-                   Steadfast daemon as standard input; `steadfast run` starts it";
+        let why = "expected the path of a plug-in library as the only argument, and a socket to the Steadfast \
+                   daemon as standard input; this program is started by `steadfast run`";
         return Err(Ending { code: exit::USAGE, why: why.to_owned() });
     };
     let library = std::path::absolute(&library).unwrap_or(library);
     let socket = stdio::take_socket().map_err(|error| Ending {
         code: exit::USAGE,
-        why: format!("standard input is no socket: {error}"),
+        why: format!("standard input is not a socket: {error}"),
     })?;
-    let clone = socket.try_clone().map_err(|error| protocol(error.to_string()))?;
+    let clone = socket.try_clone().map_err(|error| protocol_error(error.to_string()))?;
     let (mut reader, mut writer) = (Reader::new(clone), Writer::new(socket));
     let ours = Hello::ours(concat!("steadfast-plugin-host ", env!("CARGO_PKG_VERSION")));
     writer.send(&FromMonitor::Hello { hello: ours.clone() });
-    let place = match reader.next().map_err(&protocol)? {
+    let environment = match reader.next().map_err(&protocol_error)? {
         None => return Ok(exit::DONE),
-        Some(ToMonitor::Hello { hello, place }) if ours.common(&hello).is_some() => place,
+        Some(ToMonitor::Hello { hello, place: environment }) if ours.common(&hello).is_some() => environment,
         Some(ToMonitor::Hello { hello, .. }) => {
-            return Err(protocol(format!(
-                "the daemon ({}) speaks versions {} to {} of the monitors' protocol, this program {} to {}",
+            return Err(protocol_error(format!(
+                "the daemon ({}) supports monitor protocol versions {} to {}, but this program supports {} to {}",
                 hello.software, hello.oldest, hello.newest, ours.oldest, ours.newest
             )));
         }
-        Some(_) => return Err(protocol("the daemon did not say hello".to_owned())),
+        Some(_) => return Err(protocol_error("the daemon's first message was not `hello`".to_owned())),
     };
-    let (events, taken) = mpsc::channel();
+    let (events, receiver) = mpsc::channel();
     callbacks::tell_of_failures(events.clone());
-    let said = events.clone();
-    let reading = thread::Builder::new().name("reader".to_owned()).spawn(move || forward(&mut reader, &said));
-    let (loaded, path) = (events.clone(), library.clone());
+    let reader_events = events.clone();
+    let reading = thread::Builder::new().name("reader".to_owned()).spawn(move || forward(&mut reader, &reader_events));
+    let (loader_events, path) = (events.clone(), library.clone());
     let loading = thread::Builder::new().name("startup".to_owned()).spawn(move || {
-        let _ = loaded.send(Event::Loaded(library::load(&path)));
+        let _ = loader_events.send(Event::Loaded(library::load(&path)));
     });
-    reading.and(loading).map_err(|error| protocol(format!("cannot start a thread: {error}")))?;
-    Ok(MainLoop::new(library, place, writer, events, main_loop::LOAD_MAX).live(&taken))
+    reading.and(loading).map_err(|error| protocol_error(format!("could not start a thread: {error}")))?;
+    Ok(MainLoop::new(library, environment, writer, events, main_loop::LOAD_MAX).live(&receiver))
 }

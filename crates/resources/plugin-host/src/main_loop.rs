@@ -1,4 +1,4 @@
-//! The main loop: one thread that owns everything and never calls the library.
+//! The main loop: a single thread that owns all state and never calls the library.
 
 use crate::hosted_resource::{HostedResource, Request};
 use crate::library::{LoadError, NativeType, Plugin};
@@ -15,28 +15,28 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-/// All that can happen.
+/// An input to the main loop.
 pub(crate) enum Event {
-    /// The daemon said something.
+    /// A message from the daemon.
     Message(ToMonitor),
-    /// The daemon is gone, or cannot be understood: why.
+    /// The daemon closed the connection (`None`), or reading or decoding failed with this error.
     Left(Option<String>),
-    /// The library is loaded, or cannot be.
+    /// The result of loading the library.
     Loaded(Result<Plugin, LoadError>),
-    /// A call of the library is back.
+    /// A call into the library returned.
     Done(Done),
-    /// The library says that a resource failed.
+    /// The library reported a resource failure through the `failed` callback.
     Failed { group: String, name: String, why: String },
 }
 
-/// A library that is not loaded and started up by then never will be. What takes long belongs into
-/// `online`, which has a deadline of its own.
+/// The time allowed for loading the library and running its startup function. Slow initialization belongs in
+/// `online`, which has its own deadline.
 pub(crate) const LOAD_MAX: Duration = Duration::from_secs(30);
 
-/// Nothing is due: look at the clock some time all the same.
+/// The wakeup interval when no deadline or health check is pending.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The process is to end, in this way.
+/// A request to exit the process with this exit code.
 pub(crate) struct End(pub(crate) u8);
 
 /// The context that all resources of the host share.
@@ -60,12 +60,12 @@ impl HostContext {
 pub(crate) struct MainLoop {
     library: PathBuf,
     context: HostContext,
-    /// Nothing until it is loaded.
+    /// `None` until the library is loaded.
     plugin: Option<Plugin>,
-    /// How long that may take, and until when it has to be.
+    /// The timeout for loading the library, and the resulting deadline.
     load_max: Duration,
     load_until: Instant,
-    /// What the daemon said meanwhile.
+    /// Messages received before the library was loaded.
     early: Vec<ToMonitor>,
     resources: BTreeMap<ResourceId, HostedResource>,
 }
@@ -89,17 +89,17 @@ impl MainLoop {
         }
     }
 
-    /// Lives until the end; how the process is to end.
+    /// Runs until the process must exit, and returns the exit code.
     pub(crate) fn live(mut self, events: &Receiver<Event>) -> u8 {
         loop {
             let wait = self.next_moment().saturating_duration_since(Instant::now());
-            let lived = match events.recv_timeout(wait) {
+            let result = match events.recv_timeout(wait) {
                 Ok(event) => self.take(event),
                 Err(RecvTimeoutError::Timeout) => Ok(()),
-                // This loop holds a sender itself.
+                // Unreachable in practice, because this loop holds a sender itself.
                 Err(RecvTimeoutError::Disconnected) => Err(End(exit::DONE)),
             };
-            if let Err(End(code)) = lived.and_then(|()| self.look_at_the_clock(Instant::now())) {
+            if let Err(End(code)) = result.and_then(|()| self.look_at_the_clock(Instant::now())) {
                 return code;
             }
         }
@@ -107,13 +107,14 @@ impl MainLoop {
 
     fn next_moment(&self) -> Instant {
         let loading = self.plugin.is_none().then_some(self.load_until);
-        let moments = self.resources.values().filter_map(HostedResource::next_moment).chain(loading);
-        moments.min().unwrap_or_else(|| Instant::now() + IDLE)
+        let wakeups = self.resources.values().filter_map(HostedResource::next_moment).chain(loading);
+        wakeups.min().unwrap_or_else(|| Instant::now() + IDLE)
     }
 
     fn look_at_the_clock(&mut self, now: Instant) -> Result<(), End> {
         if self.plugin.is_none() && now >= self.load_until {
-            let why = format!("its start-up did not return within {:?}", self.load_max);
+            let timeout = model::HumanDuration(self.load_max);
+            let why = format!("the startup function did not return within {timeout}");
             return Err(self.not_loaded(&LoadError { stage: LoadStage::Startup, problems: vec![why] }));
         }
         for resource in self.resources.values_mut() {
@@ -121,18 +122,18 @@ impl MainLoop {
         }
         let hung = self.resources.values_mut().find_map(|resource| resource.hung(now, &mut self.context));
         match hung {
-            Some(what) => Err(self.give_up(&what)),
+            Some(hung_call) => Err(self.give_up(&hung_call)),
             None => Ok(()),
         }
     }
 
-    /// Foreign code hangs, and only the end of the process ends it. What else was asked for is answered,
-    /// so that the daemon knows that it has to look again.
-    fn give_up(&mut self, what: &str) -> End {
-        let why = format!("the plug-in's process ended, because {what} did not come back");
-        let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: {why}");
+    /// Prepares to exit because a call hangs, which is the only way to stop foreign code. Fails all other
+    /// pending calls, so that the daemon knows that it must probe their resources again.
+    fn give_up(&mut self, hung_call: &str) -> End {
+        let reason = format!("the plug-in host exited because {hung_call} did not return");
+        let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: {reason}");
         for resource in self.resources.values_mut() {
-            resource.fail_all(&Outcome::failed(Failure::Crashed, &why), &mut self.context);
+            resource.fail_all(&Outcome::failed(Failure::Crashed, &reason), &mut self.context);
         }
         End(exit::HUNG)
     }
@@ -177,10 +178,10 @@ impl MainLoop {
     fn not_loaded(&mut self, error: &LoadError) -> End {
         let (library, problems) = (self.library.clone(), error.problems.clone());
         self.context.send(&FromMonitor::LoadFailed { library, stage: error.stage, problems });
-        let why = error.problems.join("; ");
+        let reason = error.problems.join("; ");
         for message in std::mem::take(&mut self.early) {
             if let ToMonitor::Call { call, .. } = message {
-                let outcome = Outcome::failed(Failure::NotLoadable, &why);
+                let outcome = Outcome::failed(Failure::NotLoadable, &reason);
                 self.context.answer(call, outcome, Duration::ZERO);
             }
         }
@@ -193,7 +194,7 @@ impl MainLoop {
             ToMonitor::Ping { nonce } => self.context.send(&FromMonitor::Pong { nonce }),
             ToMonitor::Hello { .. } => {}
             message => match self.plugin.take() {
-                // Before the library is there, nothing of this can be answered.
+                // These messages cannot be handled until the library is loaded.
                 None => self.early.push(message),
                 Some(plugin) => {
                     self.asked(message, &plugin);
@@ -208,11 +209,11 @@ impl MainLoop {
         let context = &mut self.context;
         match message {
             ToMonitor::List => {
-                let standing = |(name, kind): (&_, &Result<_, String>)| TypeStanding {
+                let availability = |(name, kind): (&_, &Result<_, String>)| TypeStanding {
                     name: Clone::clone(name),
                     problem: kind.as_ref().err().cloned(),
                 };
-                context.send(&FromMonitor::Types { types: plugin.types.iter().map(standing).collect() });
+                context.send(&FromMonitor::Types { types: plugin.types.iter().map(availability).collect() });
             }
             ToMonitor::Describe { kind } => context.send(&described(plugin, kind)),
             ToMonitor::Open { instance } => {
@@ -245,16 +246,16 @@ impl MainLoop {
                 let deadline = Duration::from_millis(deadline_ms);
                 self.call(call, &id, Request { verb, deadline, arguments });
             }
-            // Native types ask nothing about the cluster, and note nothing for it.
-            // The daemon leases to the monitor of agents alone: foreign code may hold this thread for as long
-            // as it likes.
+            // Native types neither query the cluster nor store notes in it.
+            // The daemon sends leases only to the monitor that runs agents, because plug-in code may block for
+            // an unlimited time.
             ToMonitor::Lease { .. } | ToMonitor::Renew { .. } | ToMonitor::Unlease { .. } => {}
             ToMonitor::Note { .. } | ToMonitor::Cluster { .. } => {}
             ToMonitor::Hello { .. } | ToMonitor::Ping { .. } | ToMonitor::Quit => {}
         }
     }
 
-    /// Hands a call to its resource. One that is not open fails.
+    /// Passes a call to its resource. The call fails if the resource is not open.
     fn call(&mut self, call: u64, id: &ResourceId, request: Request) {
         match self.resources.get_mut(id) {
             Some(resource) if !resource.is_closing() => resource.call(call, request, &mut self.context),
@@ -266,11 +267,11 @@ impl MainLoop {
     }
 }
 
-/// The answer to a question for a type's description.
+/// Builds the response to a `Describe` request.
 fn described(plugin: &Plugin, kind: TypeName) -> FromMonitor {
     let (description, reason) = match plugin.types.get(&kind) {
         Some(Ok(kind)) => (Some(kind.description.clone()), String::new()),
-        Some(Err(why)) => (None, why.clone()),
+        Some(Err(problem)) => (None, problem.clone()),
         None => (None, format!("plug-in {} has no type `{kind}`", plugin.name)),
     };
     FromMonitor::Described { kind, description, reason }
@@ -279,15 +280,15 @@ fn described(plugin: &Plugin, kind: TypeName) -> FromMonitor {
 fn kind_of(plugin: &Plugin, instance: &Instance) -> Result<Arc<NativeType>, Outcome> {
     match plugin.types.get(&instance.kind) {
         Some(Ok(kind)) => Ok(kind.clone()),
-        Some(Err(why)) => Err(Outcome::failed(Failure::NotLoadable, why)),
+        Some(Err(problem)) => Err(Outcome::failed(Failure::NotLoadable, problem)),
         None => {
-            let why = format!("plug-in {} has no type `{}`", plugin.name, instance.kind);
-            Err(Outcome::failed(Failure::NotInstalled, why))
+            let problem = format!("plug-in {} has no type `{}`", plugin.name, instance.kind);
+            Err(Outcome::failed(Failure::NotInstalled, problem))
         }
     }
 }
 
-/// Which look a change was noticed by.
+/// Maps the verb of a health check to the detection method that is reported with a change.
 pub(crate) fn noticed_by(verb: Verb) -> NoticedBy {
     if verb == Verb::IsAlive { NoticedBy::IsAlive } else { NoticedBy::LooksAlive }
 }
@@ -303,10 +304,10 @@ mod tests {
 
     #[test]
     fn a_library_that_is_not_loaded_in_time_is_given_up_with_the_reason_and_who_waits_is_answered() {
-        let (ours, mut theirs) = UnixStream::pair().expect("a pair of sockets");
-        let (events, taken) = mpsc::channel();
+        let (ours, mut theirs) = UnixStream::pair().expect("the socket pair is created");
+        let (events, receiver) = mpsc::channel();
         let place = Place { node: "n1".to_owned(), run_dir: "/nowhere".into(), cgroup: None };
-        let id = ResourceId { group: "g".parse().expect("a name"), resource: "r".parse().expect("a name") };
+        let id = ResourceId { group: "g".parse().expect("valid name"), resource: "r".parse().expect("valid name") };
         let call = ToMonitor::Call {
             call: 7,
             id,
@@ -314,24 +315,24 @@ mod tests {
             deadline_ms: 60_000,
             arguments: BTreeMap::new(),
         };
-        events.send(Event::Message(call)).expect("it is heard");
+        events.send(Event::Message(call)).expect("the channel is open");
         let main_loop =
             MainLoop::new("/a.so".into(), place, Writer::new(ours), events, Duration::from_millis(20));
-        assert_eq!(main_loop.live(&taken), exit::STARTUP);
+        assert_eq!(main_loop.live(&receiver), exit::STARTUP);
 
         let mut bytes = Vec::new();
-        theirs.read_to_end(&mut bytes).expect("all that was said");
+        theirs.read_to_end(&mut bytes).expect("the socket is readable");
         let mut decoder = Decoder::default();
         decoder.feed(&bytes);
-        let said: Vec<FromMonitor> = std::iter::from_fn(|| decoder.take().expect("whole frames")).collect();
+        let messages: Vec<FromMonitor> = std::iter::from_fn(|| decoder.take().expect("valid frames")).collect();
         let [FromMonitor::LoadFailed { stage, problems, .. }, FromMonitor::Answer { call: 7, outcome, .. }] =
-            said.as_slice()
+            messages.as_slice()
         else {
-            panic!("{said:?}")
+            panic!("{messages:?}")
         };
         assert_eq!(
             (*stage, problems.join(" ")),
-            (LoadStage::Startup, "its start-up did not return within 20ms".to_owned())
+            (LoadStage::Startup, "the startup function did not return within 20 ms".to_owned())
         );
         assert!(outcome.text.contains("did not return"), "{outcome}");
     }

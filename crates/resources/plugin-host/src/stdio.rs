@@ -1,25 +1,25 @@
-//! The descriptors that the library finds, and the end of the process.
-#![allow(unsafe_code, reason = "descriptors are moved and the process is ended by system calls")]
+//! Sets up the standard file descriptors for the library, and exits the process.
+#![allow(unsafe_code, reason = "`dup2` and `_exit` are called through libc")]
 
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::net::UnixStream;
 
-/// Takes the socket away from standard input, where the library, and what it starts, would meddle with
-/// it. In its place comes nothing, and what is printed goes to standard error.
+/// Moves the daemon's socket off standard input, where the library or its child processes could interfere with
+/// it. Standard input becomes `/dev/null`, and standard output is redirected to standard error.
 pub(crate) fn take_socket() -> io::Result<UnixStream> {
-    // A copy of its own that a program which is started does not get.
+    // The duplicate is close-on-exec, so programs that the library starts do not inherit it.
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.local_addr()?;
     socket.set_nonblocking(false)?;
-    let nothing = std::fs::File::open("/dev/null")?;
-    // SAFETY: both numbers are open descriptors, and nobody owns 0 and 1: std only borrows them.
-    let moved = unsafe { [libc::dup2(nothing.as_raw_fd(), 0), libc::dup2(2, 1)] };
-    if moved.contains(&-1) { Err(io::Error::last_os_error()) } else { Ok(socket) }
+    let dev_null = std::fs::File::open("/dev/null")?;
+    // SAFETY: both sources are open descriptors, and nothing owns descriptors 0 and 1: std only borrows them.
+    let results = unsafe { [libc::dup2(dev_null.as_raw_fd(), 0), libc::dup2(2, 1)] };
+    if results.contains(&-1) { Err(io::Error::last_os_error()) } else { Ok(socket) }
 }
 
-/// Ends the process at once.
+/// Exits immediately, without running exit handlers.
 pub(crate) fn end(code: u8) -> ! {
-    // SAFETY: it runs no code of this process any more, and has no other precondition.
+    // SAFETY: `_exit` runs no more code in this process and has no preconditions.
     unsafe { libc::_exit(i32::from(code)) }
 }

@@ -1,42 +1,42 @@
-//! Reads and writes C strings of foreign code.
-#![allow(unsafe_code, reason = "texts are read through pointers that foreign code gave")]
+//! C strings exchanged with foreign code.
+#![allow(unsafe_code, reason = "strings are read through pointers from foreign code")]
 
 use std::ffi::{CStr, c_char};
 
-/// Longer texts are none: a name has dozens of bytes, a reason some hundred.
+/// The maximum length of a string in bytes. Names have a few dozen bytes, and error messages a few hundred.
 pub(crate) const TEXT_MAX_BYTES: usize = 4 << 10;
 
-/// The text at a pointer; the error says what is wrong with it.
+/// Reads a C string. The error is a predicate such as "is null", without a subject.
 ///
 /// # Safety
-/// A pointer that is not null has a zero byte after it, or is readable for [`TEXT_MAX_BYTES`] and one.
-pub(crate) unsafe fn read(at: *const c_char) -> Result<String, &'static str> {
-    if at.is_null() {
+/// `ptr` must be null, null-terminated, or readable for [`TEXT_MAX_BYTES`] + 1 bytes.
+pub(crate) unsafe fn read(ptr: *const c_char) -> Result<String, &'static str> {
+    if ptr.is_null() {
         return Err("is null");
     }
-    // SAFETY: not null, and as far as it reads it is readable, says the caller.
-    let length = unsafe { libc::strnlen(at, TEXT_MAX_BYTES + 1) };
+    // SAFETY: the pointer is not null, and the caller guarantees that it is readable as far as `strnlen` reads.
+    let length = unsafe { libc::strnlen(ptr, TEXT_MAX_BYTES + 1) };
     if length > TEXT_MAX_BYTES {
         return Err("is longer than 4096 bytes");
     }
-    // SAFETY: `length` bytes without a zero have just been read, and one that is zero after them.
-    let text = unsafe { CStr::from_ptr(at) };
+    // SAFETY: `strnlen` has just read `length` non-zero bytes followed by the terminator.
+    let text = unsafe { CStr::from_ptr(ptr) };
     text.to_str().map(str::to_owned).map_err(|_| "is not UTF-8")
 }
 
-/// As `read`, for logs: whatever it is, something readable comes out.
+/// Like `read`, but returns a placeholder instead of an error. Intended for log output.
 ///
 /// # Safety
-/// As `read`.
-pub(crate) unsafe fn read_lossy(at: *const c_char) -> String {
-    // SAFETY: as the caller says.
-    match unsafe { read(at) } {
+/// Same requirements as `read`.
+pub(crate) unsafe fn read_lossy(ptr: *const c_char) -> String {
+    // SAFETY: guaranteed by the caller.
+    match unsafe { read(ptr) } {
         Ok(text) => text,
-        Err(why) => format!("(a text that {why})"),
+        Err(reason) => format!("(string {reason})"),
     }
 }
 
-/// Room that a call may fill with a reason.
+/// A buffer into which a plug-in function may write a message.
 pub(crate) struct Room(Vec<u8>);
 
 impl Room {
@@ -44,12 +44,12 @@ impl Room {
         Self(vec![0; TEXT_MAX_BYTES])
     }
 
-    /// To be given to a call, which writes no more than this.
+    /// The pointer and size to pass to the function, which must not write beyond that size.
     pub(crate) fn parts(&mut self) -> (*mut c_char, usize) {
         (self.0.as_mut_ptr().cast(), self.0.len())
     }
 
-    /// What was written, as a line; what is not UTF-8 is replaced.
+    /// The message, trimmed, with invalid UTF-8 replaced. A missing terminator is tolerated.
     pub(crate) fn text(&self) -> String {
         let written = self.0.split(|byte| *byte == 0).next().unwrap_or_default();
         String::from_utf8_lossy(written).trim().to_owned()
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn what_is_no_text_is_told_so() {
         let read = |bytes: &[u8]| {
-            // SAFETY: each ends with a zero byte, or is longer than anybody reads.
+            // SAFETY: each input is null-terminated, or longer than `read` ever reads.
             unsafe { read(bytes.as_ptr().cast()) }
         };
         assert_eq!(read(b"text\0"), Ok("text".to_owned()));
@@ -75,11 +75,11 @@ mod tests {
 
     #[test]
     fn a_call_may_fill_all_its_room_and_forget_the_zero() {
-        let mut room = Room::new();
-        assert_eq!(room.text(), "");
-        room.0.fill(b'x');
-        assert_eq!(room.text().len(), TEXT_MAX_BYTES);
-        room.0[..6].copy_from_slice(b" a\xff \n\0");
-        assert_eq!(room.text(), "a\u{fffd}");
+        let mut buffer = Room::new();
+        assert_eq!(buffer.text(), "");
+        buffer.0.fill(b'x');
+        assert_eq!(buffer.text().len(), TEXT_MAX_BYTES);
+        buffer.0[..6].copy_from_slice(b" a\xff \n\0");
+        assert_eq!(buffer.text(), "a\u{fffd}");
     }
 }

@@ -1,4 +1,4 @@
-//! Messages on a socket, without a runtime.
+//! Blocking I/O of protocol messages on the socket to the daemon.
 
 use resource_api::frame::{Decoder, encode};
 use resource_api::{FromMonitor, ToMonitor};
@@ -15,7 +15,7 @@ impl Reader {
         Self { from, decoder: Decoder::default() }
     }
 
-    /// The next message; nothing, if the daemon is gone.
+    /// Reads the next message. Returns `None` if the daemon has closed the connection.
     pub(crate) fn next(&mut self) -> Result<Option<ToMonitor>, String> {
         let mut buffer = [0; 16 << 10];
         loop {
@@ -27,7 +27,7 @@ impl Reader {
                 Ok(count) => self.decoder.feed(&buffer[..count]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(None),
-                Err(error) => return Err(format!("cannot read from the daemon: {error}")),
+                Err(error) => return Err(format!("could not read from the daemon: {error}")),
             }
         }
     }
@@ -42,14 +42,14 @@ impl Writer {
         Self { to }
     }
 
-    /// Says something. If the daemon is gone, the reader is told so too.
+    /// Sends a message. Write errors are ignored, because the reader also detects a closed connection.
     pub(crate) fn send(&mut self, message: &FromMonitor) {
         match encode(message) {
             Ok(bytes) => {
                 let _ = self.to.write_all(&bytes);
             }
             Err(error) => {
-                let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: not sent: {error}");
+                let _ = writeln!(std::io::stderr(), "steadfast-plugin-host: could not encode a message: {error}");
             }
         }
     }

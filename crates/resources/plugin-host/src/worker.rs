@@ -1,8 +1,8 @@
-//! The thread of one resource, on which the library's functions are called.
+//! The per-resource thread that calls the library's functions.
 //!
-//! The same thread for the whole life of a resource: a library may keep things by thread, and what it
-//! starts with a parent-death signal dies with the thread that started it.
-#![allow(unsafe_code, reason = "this is where the library is called")]
+//! A resource keeps the same thread for its whole lifecycle. A library may use thread-local state, and a child
+//! process with a parent-death signal receives that signal when the thread that started it exits.
+#![allow(unsafe_code, reason = "this module calls the library's functions")]
 
 use crate::library::NativeType;
 use crate::main_loop::Event;
@@ -16,36 +16,36 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::thread;
 
-/// What the thread is to do.
+/// A command for the worker thread.
 pub(crate) enum Work {
     Call { instance: Arc<Instance>, kind: Arc<NativeType>, verb: Verb, request: String },
     Close,
 }
 
-/// Something came back.
+/// The result of a call that has returned.
 pub(crate) struct Done {
     pub(crate) id: ResourceId,
     pub(crate) by: By,
     pub(crate) outcome: Outcome,
 }
 
-/// On which thread it was.
+/// The thread on which a call completed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum By {
-    /// The resource's own, after a call.
+    /// The worker thread, after a regular call.
     Worker,
-    /// The resource's own, after closing: it has ended.
+    /// The worker thread, after closing the handle. The thread has exited.
     Closed,
-    /// The one beside it, for `terminate`.
+    /// The separate thread for a concurrent `terminate`.
     Terminator,
 }
 
-/// What `open` handed out, while it is open. Whoever calls beside the worker holds the lock for reading
-/// meanwhile, and the worker opens and closes under the lock for writing: so a handle is never closed
-/// under a call.
+/// The handle returned by `open`, or `None` while the resource is closed. A concurrent `terminate` holds the read
+/// lock during its call, and the worker opens and closes under the write lock, so a handle is never closed while
+/// it is in use.
 type Slot = RwLock<Option<AtomicPtr<c_void>>>;
 
-/// A resource's thread, seen from outside.
+/// The main loop's handle to a worker thread.
 pub(crate) struct Worker {
     orders: Sender<Work>,
     slot: Arc<Slot>,
@@ -53,13 +53,12 @@ pub(crate) struct Worker {
     id: ResourceId,
 }
 
-/// As much as a program's first thread has: the library's authors expect it. Only what is used of it
-/// takes memory.
+/// The usual stack size of a main thread, which plug-in authors expect. Only the pages in use consume memory.
 const STACK_BYTES: usize = 8 << 20;
 
 impl Worker {
     pub(crate) fn start(id: &ResourceId, node: &str, events: &Sender<Event>) -> io::Result<Self> {
-        let (orders, taken) = mpsc::channel();
+        let (commands, receiver) = mpsc::channel();
         let slot = Arc::new(Slot::default());
         let thread = Thread {
             slot: slot.clone(),
@@ -68,24 +67,24 @@ impl Worker {
             events: events.clone(),
             id: id.clone(),
         };
-        builder(id).spawn(move || thread.run(&taken))?;
-        Ok(Self { orders, slot, events: events.clone(), id: id.clone() })
+        builder(id).spawn(move || thread.run(&receiver))?;
+        Ok(Self { orders: commands, slot, events: events.clone(), id: id.clone() })
     }
 
-    /// Has the thread do something.
+    /// Queues a command for the thread.
     pub(crate) fn order(&self, work: Work) {
-        // It goes on until it is told to close.
+        // The thread keeps receiving until it gets `Work::Close`.
         let _ = self.orders.send(work);
     }
 
-    /// Calls `terminate` beside the thread, which hangs.
+    /// Calls `terminate` on a separate thread, because the worker thread is blocked in another call.
     pub(crate) fn terminate(&self, kind: Arc<NativeType>) -> io::Result<()> {
         let (slot, events, id) = (self.slot.clone(), self.events.clone(), self.id.clone());
         builder(&id).spawn(move || {
             let open = slot.read().unwrap_or_else(PoisonError::into_inner);
             let outcome = match (&*open, kind.call(Verb::Terminate)) {
                 (Some(handle), Some(call)) => plain(Verb::Terminate, call, handle.load(Ordering::Acquire)),
-                (None, _) => Outcome::failed(Failure::Generic, "it could not be opened"),
+                (None, _) => Outcome::failed(Failure::Generic, "the resource could not be opened"),
                 (_, None) => unimplemented(Verb::Terminate),
             };
             drop(open);
@@ -102,15 +101,15 @@ fn builder(id: &ResourceId) -> thread::Builder {
 struct Thread {
     slot: Arc<Slot>,
     node: CString,
-    /// What is open, and of which type.
+    /// The definition and type for which the handle was opened.
     open: Option<(Arc<Instance>, Arc<NativeType>)>,
     events: Sender<Event>,
     id: ResourceId,
 }
 
 impl Thread {
-    fn run(mut self, orders: &Receiver<Work>) {
-        while let Ok(work) = orders.recv() {
+    fn run(mut self, commands: &Receiver<Work>) {
+        while let Ok(work) = commands.recv() {
             let (by, outcome) = match work {
                 Work::Call { instance, kind, verb, request } => {
                     (By::Worker, self.call(&instance, &kind, verb, request))
@@ -141,40 +140,40 @@ impl Thread {
             }
         }
         let Some(handle) = self.handle() else {
-            return Outcome::failed(Failure::Undefined, "it is not open");
+            return Outcome::failed(Failure::Undefined, "the resource is not open");
         };
         match (verb, kind.call(verb), kind.control) {
             (Verb::Control, _, Some(control)) => {
                 let Ok(request) = CString::new(request) else {
-                    return Outcome::failed(Failure::Arguments, "the request has a zero byte in it");
+                    return Outcome::failed(Failure::Arguments, "the request contains a null byte");
                 };
-                let mut room = Room::new();
-                let (text, size) = room.parts();
-                // SAFETY: the type's own function, with a handle of its own that is open, a text, and
-                // room of the size that is told.
+                let mut buffer = Room::new();
+                let (text, size) = buffer.parts();
+                // SAFETY: the type's function is called with an open handle of that type, a null-terminated
+                // request and a buffer of `size` bytes.
                 let status = unsafe { control(handle, request.as_ptr(), text, size) };
-                outcome(verb, status, room.text())
+                outcome(verb, status, buffer.text())
             }
             (verb, Some(call), _) => plain(verb, call, handle),
             (verb, None, _) => unimplemented(verb),
         }
     }
 
-    /// What is open. It stays so: only this thread opens and closes.
+    /// The open handle. It stays valid after the lock is released, because only this thread opens and closes.
     fn handle(&self) -> Option<abi::Handle> {
         let slot = self.slot.read().unwrap_or_else(PoisonError::into_inner);
         slot.as_ref().map(|handle| handle.load(Ordering::Acquire))
     }
 
     fn open(&mut self, instance: &Arc<Instance>, kind: &Arc<NativeType>) -> Result<(), Outcome> {
-        let zero =
-            |what: &str| Outcome::failed(Failure::NotConfigured, format!("{what} has a zero byte in it"));
-        let text = |what: &str, text: String| CString::new(text).map_err(|_| zero(what));
-        let group = text("the group's name", instance.id.group.to_string())?;
-        let name = text("the resource's name", instance.id.resource.to_string())?;
+        let null_byte_error =
+            |subject: &str| Outcome::failed(Failure::NotConfigured, format!("{subject} contains a null byte"));
+        let to_c_string = |subject: &str, text: String| CString::new(text).map_err(|_| null_byte_error(subject));
+        let group = to_c_string("the group name", instance.id.group.to_string())?;
+        let name = to_c_string("the resource name", instance.id.resource.to_string())?;
         let mut values = Vec::new();
         for (name, value) in &instance.parameters {
-            values.push((text("a parameter's name", name.clone())?, text(name, as_text(value))?));
+            values.push((to_c_string("a parameter name", name.clone())?, to_c_string(name, as_text(value))?));
         }
         let values: Vec<_> = values
             .iter()
@@ -189,15 +188,15 @@ impl Thread {
             parameters_count: values.len(),
         };
         let mut handle = std::ptr::null_mut();
-        let mut room = Room::new();
-        let (text, size) = room.parts();
+        let mut buffer = Room::new();
+        let (text, size) = buffer.parts();
         let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
-        // SAFETY: the type's own function; the structure and all texts that it points to live until after
-        // the call, and the room has the size that is told.
+        // SAFETY: this is the type's `open`. The structure and all strings that it points to outlive the call,
+        // and the buffer has `size` bytes.
         let status = unsafe { (kind.open)(&raw const resource, &raw mut handle, text, size) };
         if status != abi::OK {
-            let failed = outcome(Verb::Validate, status, room.text());
-            return Err(Outcome { text: format!("it cannot be opened: {}", failed.text), ..failed });
+            let failed = outcome(Verb::Validate, status, buffer.text());
+            return Err(Outcome { text: format!("could not open the resource: {}", failed.text), ..failed });
         }
         *slot = Some(AtomicPtr::new(handle));
         self.open = Some((instance.clone(), kind.clone()));
@@ -207,33 +206,32 @@ impl Thread {
     fn close(&mut self) {
         let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
         if let (Some((_, kind)), Some(handle)) = (self.open.take(), slot.take()) {
-            // SAFETY: the function of the type that handed the handle out, for the first and last time;
-            // nobody calls with it any more, since the lock is held and the slot is empty.
+            // SAFETY: the handle is closed exactly once, by the type that returned it. No other call can use it,
+            // because the write lock is held and the slot is now empty.
             unsafe { (kind.close)(handle.into_inner()) };
         }
     }
 }
 
 fn plain(verb: Verb, call: abi::Call, handle: abi::Handle) -> Outcome {
-    let mut room = Room::new();
-    let (text, size): (*mut c_char, usize) = room.parts();
-    // SAFETY: the type's own function, with a handle of its own that is open, and room of the size that
-    // is told.
+    let mut buffer = Room::new();
+    let (text, size): (*mut c_char, usize) = buffer.parts();
+    // SAFETY: the type's function is called with an open handle of that type and a buffer of `size` bytes.
     let status = unsafe { call(handle, text, size) };
-    outcome(verb, status, room.text())
+    outcome(verb, status, buffer.text())
 }
 
 fn unimplemented(verb: Verb) -> Outcome {
-    Outcome::failed(Failure::Unimplemented, format!("the plug-in has no `{verb}`"))
+    Outcome::failed(Failure::Unimplemented, format!("the plug-in does not implement `{verb}`"))
 }
 
-/// What a status of this verb means.
+/// Converts the status code that a call returned into an outcome. Its meaning depends on the verb.
 fn outcome(verb: Verb, status: abi::Status, text: String) -> Outcome {
-    let looks = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
+    let is_health_check = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
     let failure = match status {
-        abi::OK if looks => return Outcome { text, ..Outcome::running() },
+        abi::OK if is_health_check => return Outcome { text, ..Outcome::running() },
         abi::OK => return Outcome { text, ..Outcome::done() },
-        abi::NOT_RUNNING if looks => return Outcome { text, ..Outcome::not_running() },
+        abi::NOT_RUNNING if is_health_check => return Outcome { text, ..Outcome::not_running() },
         abi::NOT_RUNNING if matches!(verb, Verb::Offline | Verb::Terminate) => {
             return Outcome { text, ..Outcome::done() };
         }
@@ -244,8 +242,8 @@ fn outcome(verb: Verb, status: abi::Status, text: String) -> Outcome {
         abi::NOT_INSTALLED => Failure::NotInstalled,
         abi::NOT_CONFIGURED => Failure::NotConfigured,
         other => {
-            let why = format!("`{verb}` returned {other}, which has no meaning there; it said: {text:?}");
-            return Outcome::failed(Failure::Undefined, why);
+            let reason = format!("`{verb}` returned status {other}, which is undefined for it (message {text:?})");
+            return Outcome::failed(Failure::Undefined, reason);
         }
     };
     Outcome::failed(failure, text)

@@ -1,24 +1,24 @@
-//! Libraries, made by the C compiler; the one in Rust is made by cargo, because this test depends on it.
+//! Test libraries. The C ones are compiled here; cargo builds the Rust example as a dependency of this test.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-// Named, so that cargo builds it: what is needed is the library beside this test.
+// The dependency makes cargo build the shared library next to this test binary.
 use example_plugin as _;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
-/// The example in Rust.
+/// The path of the example plug-in written in Rust.
 pub(crate) fn example_in_rust() -> PathBuf {
-    let beside = std::env::current_exe().unwrap().with_file_name("libexample_plugin.so");
-    assert!(beside.exists(), "cargo builds it as {}", beside.display());
-    beside
+    let library = std::env::current_exe().unwrap().with_file_name("libexample_plugin.so");
+    assert!(library.exists(), "cargo should have built {}", library.display());
+    library
 }
 
-/// A folder for libraries.
+/// A temporary directory for compiled libraries.
 pub(crate) struct Libraries(TempDir);
 
 impl Libraries {
@@ -34,7 +34,7 @@ impl Libraries {
         let mut cc = Command::new("cc");
         cc.current_dir(self.0.path()).args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-pthread"]);
         cc.arg("-I").arg(root().join("crates/core/resource-api/include")).args(["-o", name]);
-        let output = cc.arg(root().join(source)).args(options).output().expect("a C compiler");
+        let output = cc.arg(root().join(source)).args(options).output().expect("a C compiler is installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         self.path(name)
     }
@@ -43,7 +43,7 @@ impl Libraries {
         self.compile("unruly.so", "crates/resources/plugin-host/tests/plugins/unruly.c", options)
     }
 
-    /// The vendor's helper library, of this version, where the plug-in finds it.
+    /// Builds this version of the vendor's helper library, and links it where the plug-in finds it.
     pub(crate) fn helper(&self, version: u32) {
         let (file, define) = (format!("libvendor.so.{version}"), format!("-DVENDOR_VERSION={version}"));
         let source = "examples/plugins/c/vendor_helper.c";

@@ -1,6 +1,6 @@
-//! All integration tests of `plugin-host`, in one binary: each more would be linked and loaded by itself.
+//! All integration tests of `plugin-host`, in one binary to save link and load time.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+#![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
 
 mod built;
 mod host;

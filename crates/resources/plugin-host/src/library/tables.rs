@@ -1,4 +1,4 @@
-//! The tables that start-up hands out.
+//! Copies and validates the tables that the startup function returns.
 
 use super::{Plugin, mismatch};
 use crate::text;
@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{c_char, c_void};
 use std::sync::Arc;
 
-/// More types than any library has; also of parameters of a type.
+/// The maximum number of types in a library, and of parameters of a type. No real library comes close.
 const COUNT_MAX: usize = 256;
 
-/// The functions of a type.
+/// The description and entry points of a resource type.
 pub(crate) struct NativeType {
     pub(crate) description: TypeDescription,
     pub(crate) open: abi::Open,
@@ -22,78 +22,80 @@ pub(crate) struct NativeType {
 }
 
 impl NativeType {
-    /// The function for a verb. The interface has no `probe`: a thorough look is one.
+    /// The entry point for a verb. The ABI has no `probe`, so `is_alive` is used for it.
     pub(crate) fn call(&self, verb: Verb) -> Option<abi::Call> {
         let verb = if verb == Verb::Probe { Verb::IsAlive } else { verb };
         self.calls.get(&verb).copied()
     }
 }
 
-/// A structure that begins with its size, copied; the error says what is wrong with it.
+/// Copies a structure that starts with its size. The error is a predicate such as "is null", without a subject.
 ///
 /// # Safety
-/// `T` begins with a `u32` that is its size and is plain data for which all bytes are valid. `at` is null,
-/// or readable for four bytes, and for as many as these say.
-unsafe fn structure<T: Copy>(at: *const T) -> Result<T, String> {
-    if at.is_null() {
+/// `T` must be plain data for which every bit pattern is valid, and must start with its size as a `u32`. `ptr`
+/// must be null, or readable for four bytes and for as many bytes as that size states.
+unsafe fn structure<T: Copy>(ptr: *const T) -> Result<T, String> {
+    if ptr.is_null() {
         return Err("is null".to_owned());
     }
-    if !at.is_aligned() {
+    if !ptr.is_aligned() {
         return Err("is not aligned".to_owned());
     }
-    // SAFETY: not null, aligned, and readable, says the caller.
-    let size = usize::try_from(unsafe { at.cast::<u32>().read() }).unwrap_or(usize::MAX);
+    // SAFETY: the pointer is non-null and aligned, and the caller guarantees that it is readable.
+    let size = usize::try_from(unsafe { ptr.cast::<u32>().read() }).unwrap_or(usize::MAX);
     if size < size_of::<T>() {
-        let least = size_of::<T>();
-        return Err(format!("says that it has {size} bytes, and version {ABI_NEWEST} has {least}"));
+        let size_min = size_of::<T>();
+        return Err(format!("declares a size of {size} bytes, but ABI version {ABI_NEWEST} requires {size_min}"));
     }
-    // SAFETY: it has at least the size of the type.
-    Ok(unsafe { at.read() })
+    // SAFETY: the declared size, which the caller guarantees to be readable, is at least that of `T`.
+    Ok(unsafe { ptr.read() })
 }
 
+/// Reads the plug-in table and its types. The error lists all problems that make the whole plug-in unusable.
+///
 /// # Safety
-/// `at` is a plug-in's table as the header describes it, and lives for ever.
-pub(super) unsafe fn plugin(at: *const abi::Plugin) -> Result<Plugin, Vec<String>> {
-    // SAFETY: as the caller says; the type is plain data that begins with its size.
-    let table = unsafe { structure(at) }.map_err(|why| vec![format!("its table {why}")])?;
+/// `ptr` must point to a plug-in table as the header describes it, valid for the lifetime of the process.
+pub(super) unsafe fn plugin(ptr: *const abi::Plugin) -> Result<Plugin, Vec<String>> {
+    // SAFETY: guaranteed by the caller; `abi::Plugin` is plain data that starts with its size.
+    let table = unsafe { structure(ptr) }.map_err(|reason| vec![format!("the plug-in table {reason}")])?;
     if !(ABI_OLDEST..=ABI_NEWEST).contains(&table.abi) {
-        let spoken = table.abi.to_string();
-        return Err(vec![mismatch(&spoken, table.abi)]);
+        let abi_version = table.abi.to_string();
+        return Err(vec![mismatch(&abi_version, table.abi)]);
     }
     let mut problems = Vec::new();
-    // SAFETY: texts of the table, or null.
+    // SAFETY: both pointers are strings of the table, or null.
     let (name, version) = unsafe {
         (
-            table_text(&mut problems, "its name", table.name),
-            table_text(&mut problems, "its version", table.version),
+            table_text(&mut problems, "the plug-in name", table.name),
+            table_text(&mut problems, "the plug-in version", table.version),
         )
     };
     if table.types_count == 0 || table.types_count > COUNT_MAX || table.types.is_null() {
-        problems.push(format!("it names {} types; one to {COUNT_MAX} can be", table.types_count));
+        problems.push(format!("the plug-in declares {} types; expected 1 to {COUNT_MAX}", table.types_count));
         return Err(problems);
     }
     let mut types = BTreeMap::new();
     for number in 0..table.types_count {
-        // SAFETY: an array of as many pointers as it says; whether each is null is asked where it is used.
-        let at = unsafe { table.types.add(number).read_unaligned() };
+        // SAFETY: the array has `types_count` pointers. `read_struct` checks each one for null.
+        let type_ptr = unsafe { table.types.add(number).read_unaligned() };
         // SAFETY: as above.
-        let kind = unsafe { structure(at) };
+        let kind = unsafe { structure(type_ptr) };
         let read = kind.and_then(|kind| {
-            // SAFETY: a text of the table, or null.
-            let name = unsafe { text::read(kind.name) }.map_err(|why| format!("has a name that {why}"))?;
-            let name = name.parse::<TypeName>().map_err(|error| format!("has no good name: {error}"))?;
+            // SAFETY: the pointer is a string of the table, or null.
+            let name = unsafe { text::read(kind.name) }.map_err(|reason| format!("has a name that {reason}"))?;
+            let name = name.parse::<TypeName>().map_err(|error| format!("has an invalid name: {error}"))?;
             Ok((name, kind))
         });
         match read {
-            Err(why) => problems.push(format!("its type number {} {why}", number + 1)),
+            Err(reason) => problems.push(format!("type number {} {reason}", number + 1)),
             Ok((name, _)) if name.as_str().contains(':') => {
-                problems.push(format!("its type number {} may not be named `{name}`: no colon", number + 1));
+                problems.push(format!("the name `{name}` of type number {} contains a colon", number + 1));
             }
             Ok((name, kind)) => {
-                // SAFETY: a copy of a table; what it points to lives as long as the library.
-                let read = unsafe { native(&name, &kind) }.map(Arc::new).map_err(|all| all.join("; "));
+                // SAFETY: `kind` is a copy of a type table, whose pointers stay valid as long as the library.
+                let read = unsafe { native(&name, &kind) }.map(Arc::new).map_err(|errors| errors.join("; "));
                 if types.insert(name.clone(), read).is_some() {
-                    problems.push(format!("it names type `{name}` twice"));
+                    problems.push(format!("the plug-in declares type `{name}` twice"));
                 }
             }
         }
@@ -101,37 +103,37 @@ pub(super) unsafe fn plugin(at: *const abi::Plugin) -> Result<Plugin, Vec<String
     if problems.is_empty() { Ok(Plugin { name, version, types }) } else { Err(problems) }
 }
 
-/// A text of a table; what is wrong with it becomes a problem.
+/// Reads a required string of a table. If it is invalid, records a problem and returns an empty string.
 ///
 /// # Safety
-/// As `text::read`.
-unsafe fn table_text(problems: &mut Vec<String>, what: &str, at: *const c_char) -> String {
-    // SAFETY: as the caller says.
-    unsafe { text::read(at) }.unwrap_or_else(|why| {
-        problems.push(format!("{what} {why}"));
+/// Same requirements as `text::read`.
+unsafe fn table_text(problems: &mut Vec<String>, subject: &str, ptr: *const c_char) -> String {
+    // SAFETY: guaranteed by the caller.
+    unsafe { text::read(ptr) }.unwrap_or_else(|reason| {
+        problems.push(format!("{subject} {reason}"));
         String::new()
     })
 }
 
-/// A text that may be left out.
+/// Reads an optional string of a table. Returns `None` for a null pointer.
 ///
 /// # Safety
-/// As `text::read`.
-unsafe fn perhaps(problems: &mut Vec<String>, what: &str, at: *const c_char) -> Option<String> {
-    // SAFETY: as the caller says.
-    (!at.is_null()).then(|| unsafe { table_text(problems, what, at) })
+/// Same requirements as `text::read`.
+unsafe fn perhaps(problems: &mut Vec<String>, subject: &str, ptr: *const c_char) -> Option<String> {
+    // SAFETY: guaranteed by the caller.
+    (!ptr.is_null()).then(|| unsafe { table_text(problems, subject, ptr) })
 }
 
-/// A type as a whole; the error says all that is wrong with it.
+/// Reads and validates one type table. The error lists all of its problems.
 ///
 /// # Safety
-/// Its pointers are null, or point to what the header says.
+/// Each pointer in `kind` must be null or point to the data that the header specifies.
 unsafe fn native(name: &TypeName, kind: &abi::Type) -> Result<NativeType, Vec<String>> {
     let mut problems = Vec::new();
-    // SAFETY: texts and an array of the table, or null.
+    // SAFETY: the pointers are strings and an array of the table, or null.
     let (version, summary, parameters) = unsafe {
-        let version = perhaps(&mut problems, "its version", kind.version).unwrap_or_default();
-        let summary = perhaps(&mut problems, "its summary", kind.summary).unwrap_or_default();
+        let version = perhaps(&mut problems, "the type's version", kind.version).unwrap_or_default();
+        let summary = perhaps(&mut problems, "the type's summary", kind.summary).unwrap_or_default();
         (version, summary, parameters(kind, &mut problems))
     };
     let required = [
@@ -141,18 +143,18 @@ unsafe fn native(name: &TypeName, kind: &abi::Type) -> Result<NativeType, Vec<St
         (Verb::IsAlive, kind.is_alive),
     ];
     for (verb, _) in required.iter().filter(|(_, call)| call.is_none()) {
-        problems.push(format!("it has no function for `{verb}`"));
+        problems.push(format!("the type has no function for `{verb}`"));
     }
-    let more = [
+    let optional = [
         (Verb::Terminate, kind.terminate),
         (Verb::Reserve, kind.reserve),
         (Verb::Release, kind.release),
         (Verb::Validate, kind.validate),
     ];
     let calls: BTreeMap<Verb, abi::Call> =
-        required.into_iter().chain(more).filter_map(|(verb, call)| Some((verb, call?))).collect();
+        required.into_iter().chain(optional).filter_map(|(verb, call)| Some((verb, call?))).collect();
     let (Some(open), Some(close)) = (kind.open, kind.close) else {
-        problems.push("it has no function for `open` or `close`".to_owned());
+        problems.push("the type has no function for `open` or `close`".to_owned());
         return Err(problems);
     };
     if !problems.is_empty() {
@@ -172,42 +174,44 @@ unsafe fn native(name: &TypeName, kind: &abi::Type) -> Result<NativeType, Vec<St
     Ok(NativeType { description, open, close, control: kind.control, calls })
 }
 
+/// Reads the parameter array of a type, and records any problems.
+///
 /// # Safety
-/// As `native`.
+/// Same requirements as `read_type`.
 unsafe fn parameters(kind: &abi::Type, problems: &mut Vec<String>) -> Vec<Parameter> {
     let count = kind.parameters_count;
     if count > COUNT_MAX || (count > 0 && kind.parameters.is_null()) {
-        problems.push(format!("it names {count} parameters; up to {COUNT_MAX} can be"));
+        problems.push(format!("the type declares {count} parameters; expected at most {COUNT_MAX}"));
         return Vec::new();
     }
-    let (mut all, mut names) = (Vec::new(), BTreeSet::new());
-    let mut at = kind.parameters;
+    let (mut parsed, mut names) = (Vec::new(), BTreeSet::new());
+    let mut ptr = kind.parameters;
     for number in 1..=count {
-        // SAFETY: an array of as many structures as it says, all of the size that each says.
-        let parameter = match unsafe { structure(at) } {
+        // SAFETY: the array has `count` structures, each as large as its `size` member states.
+        let parameter = match unsafe { structure(ptr) } {
             Ok(parameter) => parameter,
-            Err(why) => {
-                problems.push(format!("its parameter number {number} {why}"));
+            Err(reason) => {
+                problems.push(format!("parameter number {number} {reason}"));
                 break;
             }
         };
-        let step = usize::try_from(parameter.size).unwrap_or(0);
-        // The next one begins where this one ends. Where that is out of line, the next look says so.
-        at = at.cast::<c_void>().wrapping_byte_add(step).cast();
-        let what = format!("the name of its parameter number {number}");
-        // SAFETY: a text of the structure, or null.
-        let name = unsafe { table_text(problems, &what, parameter.name) };
+        let stride = usize::try_from(parameter.size).unwrap_or(0);
+        // The next structure starts where this one ends. If it is misaligned, the next iteration reports that.
+        ptr = ptr.cast::<c_void>().wrapping_byte_add(stride).cast();
+        let subject = format!("the name of parameter number {number}");
+        // SAFETY: the pointer is a string of the structure, or null.
+        let name = unsafe { table_text(problems, &subject, parameter.name) };
         if name.is_empty() || name.chars().any(|char| char.is_control() || char.is_whitespace()) {
-            problems.push(format!("{what} is none: {name:?}"));
+            problems.push(format!("{subject} is invalid: {name:?}"));
         } else if !names.insert(name.clone()) {
-            problems.push(format!("it names parameter `{name}` twice"));
+            problems.push(format!("the type declares parameter `{name}` twice"));
         }
-        // SAFETY: texts of the structure, or null.
+        // SAFETY: both pointers are strings of the structure, or null.
         let (summary, default) = unsafe {
             let summary = perhaps(problems, &format!("the summary of `{name}`"), parameter.summary);
             (summary, perhaps(problems, &format!("the default of `{name}`"), parameter.default_value))
         };
-        all.push(Parameter {
+        parsed.push(Parameter {
             kind: Kind::Text,
             required: parameter.required != 0,
             default,
@@ -218,5 +222,5 @@ unsafe fn parameters(kind: &abi::Type, problems: &mut Vec<String>) -> Vec<Parame
             name,
         });
     }
-    all
+    parsed
 }

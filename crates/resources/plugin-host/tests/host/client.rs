@@ -1,4 +1,4 @@
-//! The daemon's side of the conversation.
+//! A test client that plays the daemon's side of the monitor protocol.
 
 use model::desired::Value;
 use resource_api::frame::{Decoder, FrameError, encode};
@@ -14,13 +14,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::{NamedTempFile, tempfile};
 
-/// Generous: whatever a test waits for comes within it, or never.
+/// The upper bound for every wait. It is generous, so that only a real failure exceeds it.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// So soon ends what a test has hang.
+/// The deadline for calls that a test expects to hang.
 pub(crate) const SHORT: Duration = Duration::from_millis(200);
 
-/// A host, and what is said to it.
+/// A plug-in host process and the connection to it.
 pub(crate) struct Host {
     child: Child,
     socket: UnixStream,
@@ -38,7 +38,7 @@ impl Drop for Host {
     }
 }
 
-/// The resource of this name, in a group of that name.
+/// The ID of the resource with this name in group `g`.
 pub(crate) fn id(name: &str) -> ResourceId {
     ResourceId { group: "g".parse().unwrap(), resource: name.parse().unwrap() }
 }
@@ -51,12 +51,12 @@ pub(crate) fn failure(outcome: &Outcome) -> Option<Failure> {
 }
 
 impl Host {
-    /// Starts one with this library.
+    /// Starts a host for this library.
     pub(crate) fn start(library: &Path) -> Self {
         Self::start_with(library, &[])
     }
 
-    /// Starts one with these variables besides.
+    /// Starts a host with additional environment variables.
     pub(crate) fn start_with(library: &Path, variables: &[(&str, &str)]) -> Self {
         let (socket, theirs) = UnixStream::pair().unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -69,20 +69,20 @@ impl Host {
             .stderr(stderr.reopen().unwrap())
             .spawn()
             .unwrap();
-        let (decoder, heard) = (Decoder::default(), Vec::new());
-        let mut host = Self { child, socket, decoder, heard, next_call: 0, stdout, stderr };
+        let (decoder, buffered) = (Decoder::default(), Vec::new());
+        let mut host = Self { child, socket, decoder, heard: buffered, next_call: 0, stdout, stderr };
         let place = Place { node: "n1".to_owned(), run_dir: "/nowhere".into(), cgroup: None };
         host.say(&ToMonitor::Hello { hello: Hello::ours("test"), place });
-        host.hear(|said| matches!(said, FromMonitor::Hello { .. }).then_some(()));
+        host.hear(|message| matches!(message, FromMonitor::Hello { .. }).then_some(()));
         host
     }
 
     pub(crate) fn say(&mut self, message: &ToMonitor) {
-        // One that has ended hears nothing, which the test sees where it waits for an answer.
+        // A write fails if the host has exited. The test detects that when it waits for the response.
         let _ = self.socket.write_all(&encode(message).unwrap());
     }
 
-    /// The next message; nothing, at the end.
+    /// Reads the next message. Returns `None` when the connection is closed.
     fn next(&mut self) -> Result<Option<FromMonitor>, FrameError> {
         loop {
             if let Some(message) = self.decoder.take()? {
@@ -93,49 +93,49 @@ impl Host {
                 Ok(0) => return Ok(None),
                 Ok(count) => self.decoder.feed(&buffer[..count]),
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return Ok(None),
-                Err(error) => panic!("nothing is heard: {error}; {}", self.printed()),
+                Err(error) => panic!("could not read from the host: {error}; {}", self.printed()),
             }
         }
     }
 
-    /// The first message that is meant, said since or before; the others are kept.
+    /// Waits for the first message that `select` accepts, including buffered ones. Other messages are buffered.
     #[track_caller]
-    pub(crate) fn hear<T>(&mut self, meant: impl Fn(&FromMonitor) -> Option<T>) -> T {
-        if let Some(at) = self.heard.iter().position(|said| meant(said).is_some()) {
-            return meant(&self.heard.remove(at)).unwrap();
+    pub(crate) fn hear<T>(&mut self, select: impl Fn(&FromMonitor) -> Option<T>) -> T {
+        if let Some(index) = self.heard.iter().position(|message| select(message).is_some()) {
+            return select(&self.heard.remove(index)).unwrap();
         }
         loop {
             match self.next().unwrap() {
-                None => panic!("the host has ended; {}", self.printed()),
-                Some(said) => match meant(&said) {
-                    Some(it) => return it,
-                    None => self.heard.push(said),
+                None => panic!("the host has exited; {}", self.printed()),
+                Some(message) => match select(&message) {
+                    Some(value) => return value,
+                    None => self.heard.push(message),
                 },
             }
         }
     }
 
-    /// Waits for the end, and hears all that is said before; the error is a frame that is none.
+    /// Waits for the host to exit. Returns its status, and all unconsumed messages or the first decoding error.
     pub(crate) fn end(&mut self) -> (ExitStatus, Result<Vec<FromMonitor>, FrameError>) {
-        let mut said = std::mem::take(&mut self.heard);
-        let heard = loop {
+        let mut messages = std::mem::take(&mut self.heard);
+        let result = loop {
             match self.next() {
-                Ok(Some(message)) => said.push(message),
-                Ok(None) => break Ok(said),
+                Ok(Some(message)) => messages.push(message),
+                Ok(None) => break Ok(messages),
                 Err(error) => break Err(error),
             }
         };
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
-                return (status, heard);
+                return (status, result);
             }
-            assert!(Instant::now() < until, "it does not end; {}", self.printed());
+            assert!(Instant::now() < deadline, "the host did not exit; {}", self.printed());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
-    /// Whether what comes next is, sooner or later, no frame; then a daemon ends the process.
+    /// Reads until an invalid frame (true) or end of file (false). A daemon kills a host that sends one.
     pub(crate) fn garbage(&mut self) -> bool {
         loop {
             match self.next() {
@@ -146,15 +146,15 @@ impl Host {
         }
     }
 
-    /// Hangs up, as a daemon that has died.
+    /// Closes the connection as a crashed daemon would, and waits for the host to exit.
     pub(crate) fn hang_up(&mut self) -> ExitStatus {
         self.socket.shutdown(std::net::Shutdown::Both).unwrap();
         self.child.wait().unwrap()
     }
 
-    /// Waits for `LoadFailed` and the end: the stage, all problems in a line, and the exit code.
+    /// Waits for `LoadFailed` and the exit. Returns the stage, all problems in one line, and the exit code.
     pub(crate) fn refusal(&mut self) -> (LoadStage, String, Option<i32>) {
-        let failed = self.hear(|said| match said {
+        let failed = self.hear(|message| match message {
             FromMonitor::LoadFailed { stage, problems, .. } => Some((*stage, problems.join("; "))),
             _ => None,
         });
@@ -163,9 +163,9 @@ impl Host {
 
     pub(crate) fn types(&mut self) -> BTreeMap<String, Option<String>> {
         self.say(&ToMonitor::List);
-        self.hear(|said| match said {
+        self.hear(|message| match message {
             FromMonitor::Types { types } => {
-                Some(types.iter().map(|it| (it.name.to_string(), it.problem.clone())).collect())
+                Some(types.iter().map(|entry| (entry.name.to_string(), entry.problem.clone())).collect())
             }
             _ => None,
         })
@@ -185,7 +185,7 @@ impl Host {
         self.say(&ToMonitor::Open { instance });
     }
 
-    /// Asks, and does not wait.
+    /// Sends a call without waiting for the response, and returns its ID.
     pub(crate) fn ask(&mut self, name: &str, verb: Verb, deadline: Duration) -> u64 {
         self.ask_with(name, verb, deadline, BTreeMap::new())
     }
@@ -194,19 +194,19 @@ impl Host {
         &mut self,
         name: &str,
         verb: Verb,
-        within: Duration,
+        timeout: Duration,
         arguments: BTreeMap<String, String>,
     ) -> u64 {
         self.next_call += 1;
-        let deadline_ms = u64::try_from(within.as_millis()).unwrap();
+        let deadline_ms = u64::try_from(timeout.as_millis()).unwrap();
         self.say(&ToMonitor::Call { call: self.next_call, id: id(name), verb, deadline_ms, arguments });
         self.next_call
     }
 
     #[track_caller]
-    pub(crate) fn answer(&mut self, wanted: u64) -> Outcome {
-        self.hear(|said| match said {
-            FromMonitor::Answer { call, outcome, .. } if *call == wanted => Some(outcome.clone()),
+    pub(crate) fn answer(&mut self, call_id: u64) -> Outcome {
+        self.hear(|message| match message {
+            FromMonitor::Answer { call, outcome, .. } if *call == call_id => Some(outcome.clone()),
             _ => None,
         })
     }
@@ -223,18 +223,18 @@ impl Host {
         self.answer(call)
     }
 
-    /// Waits until it has printed this.
+    /// Waits until the host's standard error contains this text.
     pub(crate) fn prints(&self, text: &str) {
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
         while !self.printed().contains(text) {
-            assert!(Instant::now() < until, "{text}: {}", self.printed());
+            assert!(Instant::now() < deadline, "{text}: {}", self.printed());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
-    /// What it has printed so far, on standard error; on standard output nothing ever comes.
+    /// The host's standard error so far. Also asserts that nothing was written to standard output.
     pub(crate) fn printed(&self) -> String {
-        assert_eq!(self.stdout.metadata().unwrap().len(), 0, "standard output is not touched");
+        assert_eq!(self.stdout.metadata().unwrap().len(), 0, "standard output must stay empty");
         String::from_utf8_lossy(&std::fs::read(self.stderr.path()).unwrap()).into_owned()
     }
 }

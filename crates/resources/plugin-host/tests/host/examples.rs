@@ -1,4 +1,4 @@
-//! The examples: whole lives.
+//! Runs the example plug-ins through the complete resource lifecycle.
 
 use crate::built::{Libraries, example_in_rust};
 use crate::host::client::{Host, PATIENCE, failure, id};
@@ -8,18 +8,18 @@ use std::fs;
 
 #[test]
 fn the_example_in_rust_serves_two_types() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let library = example_in_rust();
     let check = elf::check(&library);
     assert!(check.is_good(), "{:?}", check.problems);
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_steadfast-plugin-host"));
     let check = elf::check_in(&elf::Search::of_this_machine(), Some(program), &library);
-    assert!(check.is_good(), "as it is loaded, too: {:?}", check.problems);
+    assert!(check.is_good(), "the check must also pass in the host's context: {:?}", check.problems);
     let mut host = Host::start(&library);
     let types = host.types();
     assert_eq!(types.keys().collect::<Vec<_>>(), ["flag-file", "flag-folder"]);
     for (kind, name) in [("flag-file", "a"), ("flag-folder", "b")] {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         host.open(name, kind, &[("path", path.to_str().unwrap())]);
         assert_eq!(host.call(name, Verb::Validate), Outcome::done());
         assert_eq!(host.call(name, Verb::Probe), Outcome::not_running());
@@ -27,7 +27,7 @@ fn the_example_in_rust_serves_two_types() {
         assert_eq!(host.call(name, Verb::IsAlive), Outcome::running());
         assert!(path.exists());
         assert_eq!(host.call(name, Verb::Offline), Outcome::done());
-        assert_eq!(host.call(name, Verb::Offline), Outcome::done(), "twice is as good as once");
+        assert_eq!(host.call(name, Verb::Offline), Outcome::done(), "offline is idempotent");
         assert_eq!(host.call(name, Verb::LooksAlive), Outcome::not_running());
         assert_eq!(failure(&host.call(name, Verb::Reserve)), Some(Failure::Unimplemented));
     }
@@ -49,7 +49,7 @@ fn the_example_in_c_lives_its_life_and_is_found_again_by_the_next_process() {
     let device = device.to_str().unwrap();
     let mut host = Host::start(&library);
     host.say(&ToMonitor::Describe { kind: "vendor-disk".parse().unwrap() });
-    let described = host.hear(|said| match said {
+    let described = host.hear(|message| match message {
         FromMonitor::Described { description, .. } => description.clone(),
         _ => None,
     });
@@ -58,7 +58,7 @@ fn the_example_in_c_lives_its_life_and_is_found_again_by_the_next_process() {
     host.open("data", "vendor-disk", &[("device", device)]);
     assert_eq!(host.call("data", Verb::Online), Outcome::done());
     assert_eq!(host.control("data", "device"), Outcome { text: device.to_owned(), ..Outcome::done() });
-    // The daemon dies; what runs goes on running.
+    // The resource keeps running when the daemon dies.
     assert_eq!(host.hang_up().code(), Some(i32::from(exit::DONE)));
     host.prints(&format!("{device}: claimed"));
     let mut host = Host::start(&library);
@@ -66,7 +66,7 @@ fn the_example_in_c_lives_its_life_and_is_found_again_by_the_next_process() {
     assert_eq!(host.call("data", Verb::Probe), Outcome::running());
     assert_eq!(host.call("data", Verb::Offline), Outcome::done());
     assert_eq!(host.call("data", Verb::Probe), Outcome::not_running());
-    // With other parameters from now on.
+    // Reopen the resource with different parameters.
     host.open("data", "vendor-disk", &[("device", "/no/such/device")]);
     assert_eq!(failure(&host.call("data", Verb::Validate)), Some(Failure::Arguments));
     host.say(&ToMonitor::Close { id: id("data") });
@@ -74,7 +74,7 @@ fn the_example_in_c_lives_its_life_and_is_found_again_by_the_next_process() {
     assert!(host.answer(call).text.contains("g/data was not opened"));
 }
 
-/// Knowledge Base Q218922: a resource library that needs a newer helper than the one on the node.
+/// Knowledge Base Q218922: a plug-in requires a newer helper library than the one installed on the node.
 #[test]
 fn an_older_helper_is_found_out_before_anything_runs_and_the_loader_agrees() {
     let libraries = Libraries::new();
@@ -85,9 +85,9 @@ fn an_older_helper_is_found_out_before_anything_runs_and_the_loader_agrees() {
     libraries.helper(3);
     let problems = elf::check(&library).problems;
     let [problem] = problems.as_slice() else { panic!("{problems:?}") };
-    let said = problem.to_string();
-    assert!(said.contains("vendor_is_claimed") && said.contains("libvendor.so.3"), "{said}");
-    let (_, why, code) = Host::start(&library).refusal();
-    assert!(why.contains("vendor_is_claimed"), "{why}");
+    let text = problem.to_string();
+    assert!(text.contains("vendor_is_claimed") && text.contains("libvendor.so.3"), "{text}");
+    let (_, reason, code) = Host::start(&library).refusal();
+    assert!(reason.contains("vendor_is_claimed"), "{reason}");
     assert_eq!(code, Some(i32::from(exit::LOAD)));
 }

@@ -1,5 +1,5 @@
-//! The plug-in host as a whole, driven as the daemon drives it, with plug-ins of every kind.
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+//! Tests of the plug-in host process over the monitor protocol, with correct and faulty plug-ins.
+#![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
 
 mod client;
 mod examples;

@@ -1,4 +1,4 @@
-//! Libraries that cannot be used: each is told with its reason, and the process ends.
+//! Unusable libraries: the host reports the reason and exits.
 
 use crate::built::Libraries;
 use crate::host::client::Host;
@@ -13,16 +13,16 @@ const STARTUP: Option<i32> = Some(exit::STARTUP as i32);
 #[test]
 fn too_old_and_too_new_are_refused_naming_both_ranges() {
     let libraries = Libraries::new();
-    for (abi, which) in [("0", "too old"), ("7", "too new")] {
+    for (abi, expected) in [("0", "too old"), ("7", "too new")] {
         let library = libraries.unruly(&[&format!("-DABI={abi}")]);
-        // It would crash if its start-up were called.
-        let (stage, why, code) = Host::start_with(&library, &[("UNRULY", "crash")]).refusal();
-        assert_eq!((stage, code), (LoadStage::Startup, STARTUP), "{why}");
+        // The library would crash if its startup function were called.
+        let (stage, reason, code) = Host::start_with(&library, &[("UNRULY", "crash")]).refusal();
+        assert_eq!((stage, code), (LoadStage::Startup, STARTUP), "{reason}");
         assert!(
-            why.contains(&format!("versions {abi} to {abi} of")) && why.contains("this node 1 to 1"),
-            "{why}"
+            reason.contains(&format!("versions {abi} to {abi},")) && reason.contains("this node supports 1 to 1"),
+            "{reason}"
         );
-        assert!(why.contains(which), "{why}");
+        assert!(reason.contains(expected), "{reason}");
     }
 }
 
@@ -31,29 +31,29 @@ fn a_start_up_that_refuses_or_hands_out_nonsense_is_told() {
     let libraries = Libraries::new();
     let library = libraries.unruly(&[]);
     let cases = [
-        ("refuse", "its start-up failed: no licence"),
-        ("refuse-silently", "did not say why"),
-        ("abi", "it speaks versions 9 of the plug-ins' interface, and this node 1 to 1"),
-        ("size", "its table says that it has 12 bytes, and version 1 has"),
-        ("none", "it names 0 types"),
-        ("many", "it names 18446744073709551615 types"),
-        ("name", "its name is null"),
+        ("refuse", "the startup function failed (no licence)"),
+        ("refuse-silently", "failed without giving a reason"),
+        ("abi", "the library supports plug-in ABI versions 9, but this node supports 1 to 1"),
+        ("size", "the plug-in table declares a size of 12 bytes, but ABI version 1 requires"),
+        ("none", "the plug-in declares 0 types"),
+        ("many", "the plug-in declares 18446744073709551615 types"),
+        ("name", "the plug-in name is null"),
     ];
-    for (how, expected) in cases {
-        let (stage, why, code) = Host::start_with(&library, &[("UNRULY", how)]).refusal();
-        assert_eq!((stage, code), (LoadStage::Startup, STARTUP), "{how}: {why}");
-        assert!(why.contains(expected), "{how}: {why}");
+    for (mode, expected) in cases {
+        let (stage, reason, code) = Host::start_with(&library, &[("UNRULY", mode)]).refusal();
+        assert_eq!((stage, code), (LoadStage::Startup, STARTUP), "{mode}: {reason}");
+        assert!(reason.contains(expected), "{mode}: {reason}");
     }
-    let (_, why, _) = Host::start_with(&library, &[("UNRULY", "bad")]).refusal();
+    let (_, reason, _) = Host::start_with(&library, &[("UNRULY", "bad")]).refusal();
     let parts = [
-        "number 1 says that it has 8 bytes",
+        "number 1 declares a size of 8 bytes",
         "number 2 has a name that is null",
-        "number 3 has no good name",
+        "number 3 has an invalid name",
         "number 4 is null",
         "type `stateless` twice",
     ];
     for part in parts {
-        assert!(why.contains(part), "{part}: {why}");
+        assert!(reason.contains(part), "{part}: {reason}");
     }
 }
 
@@ -61,9 +61,9 @@ fn a_start_up_that_refuses_or_hands_out_nonsense_is_told() {
 fn a_start_up_that_crashes_ends_the_process_by_a_signal() {
     let libraries = Libraries::new();
     let library = libraries.unruly(&[]);
-    let (status, heard) = Host::start_with(&library, &[("UNRULY", "crash")]).end();
+    let (status, messages) = Host::start_with(&library, &[("UNRULY", "crash")]).end();
     assert_eq!(status.signal(), Some(11));
-    assert!(heard.unwrap().is_empty(), "nothing is said by who is dead");
+    assert!(messages.unwrap().is_empty(), "a crashed host sends no messages");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn while_a_start_up_hangs_the_daemon_is_answered_and_can_end_it() {
     let mut host = Host::start_with(&library, &[("UNRULY", "hang")]);
     host.say(&ToMonitor::List);
     host.say(&ToMonitor::Ping { nonce: 7 });
-    host.hear(|said| matches!(said, FromMonitor::Pong { nonce: 7 }).then_some(()));
+    host.hear(|message| matches!(message, FromMonitor::Pong { nonce: 7 }).then_some(()));
     host.say(&ToMonitor::Quit);
     assert_eq!(host.end().0.code(), Some(i32::from(exit::DONE)));
 }
@@ -83,14 +83,14 @@ fn what_is_no_plug_in_is_told() {
     let libraries = Libraries::new();
     libraries.helper(4);
     for (library, expected) in [
-        (libraries.path("libvendor.so"), "no plug-in of Steadfast"),
+        (libraries.path("libvendor.so"), "not a Steadfast plug-in"),
         (libraries.path("nothing.so"), "No such file"),
         ("/etc/hostname".into(), "/etc/hostname"),
     ] {
         let mut host = Host::start(&library);
-        let (stage, why, code) = host.refusal();
-        assert_eq!((stage, code), (LoadStage::Load, Some(i32::from(exit::LOAD))), "{why}");
-        assert!(why.contains(expected), "{why}");
+        let (stage, reason, code) = host.refusal();
+        assert_eq!((stage, code), (LoadStage::Load, Some(i32::from(exit::LOAD))), "{reason}");
+        assert!(reason.contains(expected), "{reason}");
     }
 }
 

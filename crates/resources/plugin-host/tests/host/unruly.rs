@@ -1,4 +1,4 @@
-//! Plug-ins that crash, hang, lie and scribble: each costs its own process, and nothing else.
+//! Plug-ins that crash, hang, return invalid results or write garbage affect only their own process.
 
 use crate::built::Libraries;
 use crate::host::client::{Host, PATIENCE, SHORT, failure, id};
@@ -34,9 +34,9 @@ fn one_that_crashes_in_any_entry_point_ends_its_own_process_and_no_other() {
         let mut host = Host::start(&library);
         host.open("bad", "unruly", &[("crash", entry)]);
         host.ask("bad", verb, PATIENCE);
-        let (status, heard) = host.end();
+        let (status, messages) = host.end();
         assert_eq!(status.signal(), Some(11), "{entry}");
-        assert!(heard.unwrap().is_empty(), "{entry}: nothing is said by who is dead");
+        assert!(messages.unwrap().is_empty(), "{entry}: a crashed host sends no messages");
         assert_eq!(other.call("good", Verb::Online), Outcome::done());
     }
     let mut host = Host::start(&library);
@@ -55,21 +55,21 @@ fn one_that_never_returns_is_told_once_and_costs_the_process_at_its_deadline() {
         host.open("bad", "unruly", &[("hang", entry)]);
         host.open("good", "unruly", &[]);
         host.open("worse", "unruly", &[("hang", "online")]);
-        let hangs = host.ask("bad", verb, SHORT);
-        let waits = host.ask("bad", Verb::Offline, PATIENCE);
+        let hung_call = host.ask("bad", verb, SHORT);
+        let queued_call = host.ask("bad", Verb::Offline, PATIENCE);
         let other = host.ask("worse", Verb::Online, PATIENCE);
-        assert_eq!(host.call("good", Verb::Online), Outcome::done(), "others do not wait for it");
-        let late = host.answer(hangs);
-        assert_eq!(failure(&late), Some(Failure::TimedOut));
-        assert!(late.text.contains(verb.as_str()), "{late}");
-        // What can never be answered any more is answered too.
-        for call in [waits, other] {
+        assert_eq!(host.call("good", Verb::Online), Outcome::done(), "other resources are not blocked");
+        let timed_out = host.answer(hung_call);
+        assert_eq!(failure(&timed_out), Some(Failure::TimedOut));
+        assert!(timed_out.text.contains(verb.as_str()), "{timed_out}");
+        // Calls that can no longer complete also get a response.
+        for call in [queued_call, other] {
             let outcome = host.answer(call);
             assert_eq!(failure(&outcome), Some(Failure::Crashed));
-            assert!(outcome.text.contains("g/bad"), "it names the offender: {outcome}");
+            assert!(outcome.text.contains("g/bad"), "the message must name the hung resource: {outcome}");
         }
-        let (status, heard) = host.end();
-        assert_eq!((status.code(), heard.unwrap()), (HUNG, vec![]));
+        let (status, messages) = host.end();
+        assert_eq!((status.code(), messages.unwrap()), (HUNG, vec![]));
     }
 }
 
@@ -80,18 +80,18 @@ fn terminate_runs_beside_a_call_that_hangs() {
     let state = libraries.path("state");
     let mut host = Host::start(&library);
     host.open("bad", "unruly", &[("hang", "online"), ("state", state.to_str().unwrap())]);
-    let hangs = host.ask("bad", Verb::Online, PATIENCE);
-    let waits = host.ask("bad", Verb::IsAlive, PATIENCE);
-    let until = std::time::Instant::now() + PATIENCE;
+    let hung_call = host.ask("bad", Verb::Online, PATIENCE);
+    let queued_call = host.ask("bad", Verb::IsAlive, PATIENCE);
+    let deadline = std::time::Instant::now() + PATIENCE;
     while !state.exists() {
-        assert!(std::time::Instant::now() < until, "{}", host.printed());
+        assert!(std::time::Instant::now() < deadline, "{}", host.printed());
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     assert_eq!(host.call("bad", Verb::Terminate), Outcome::done());
     assert!(!state.exists());
-    assert_eq!(failure(&host.answer(waits)), Some(Failure::Cancelled));
-    host.say(&ToMonitor::Cancel { call: hangs });
-    assert_eq!(failure(&host.answer(hangs)), Some(Failure::Cancelled));
+    assert_eq!(failure(&host.answer(queued_call)), Some(Failure::Cancelled));
+    host.say(&ToMonitor::Cancel { call: hung_call });
+    assert_eq!(failure(&host.answer(hung_call)), Some(Failure::Cancelled));
 }
 
 #[test]
@@ -102,10 +102,10 @@ fn a_look_that_hangs_is_told_and_costs_the_process_too() {
     let checks = Checks { looks_alive_ms: 10, looks_alive_deadline_ms: 100, ..NEVER };
     host.open_checked("bad", "unruly", &[("hang", "looks-alive")], checks);
     host.say(&ToMonitor::Watch { id: id("bad"), on: true });
-    let (status, heard) = host.end();
-    let heard = heard.unwrap();
-    let [FromMonitor::Changed { outcome, noticed_by: NoticedBy::LooksAlive, .. }] = heard.as_slice() else {
-        panic!("{heard:?}")
+    let (status, messages) = host.end();
+    let messages = messages.unwrap();
+    let [FromMonitor::Changed { outcome, noticed_by: NoticedBy::LooksAlive, .. }] = messages.as_slice() else {
+        panic!("{messages:?}")
     };
     assert_eq!((failure(outcome), status.code()), (Some(Failure::TimedOut), HUNG));
 }
@@ -116,7 +116,7 @@ fn while_it_is_watched_what_changes_is_told_once_and_what_the_library_says_is_lo
     let library = libraries.unruly(&[]);
     let state = libraries.path("state");
     let mut host = Host::start(&library);
-    let changed = |said: &FromMonitor| match said {
+    let changed = |message: &FromMonitor| match message {
         FromMonitor::Changed { outcome, noticed_by, .. } => Some((outcome.clone(), *noticed_by)),
         _ => None,
     };
@@ -128,12 +128,12 @@ fn while_it_is_watched_what_changes_is_told_once_and_what_the_library_says_is_lo
     assert_eq!(host.hear(changed), (Outcome::not_running(), NoticedBy::LooksAlive));
     std::fs::write(&state, "").unwrap();
     assert_eq!(host.hear(changed), (Outcome::running(), NoticedBy::LooksAlive));
-    // Without any interval: by the library's word alone, from a thread of its own.
+    // With periodic checks disabled, only the `failed` callback, called from another thread, triggers a check.
     host.open_checked("a", "unruly", &[("state", state.to_str().unwrap())], NEVER);
     host.say(&ToMonitor::Watch { id: id("a"), on: true });
-    assert_eq!(host.control("a", "fail").text, "asked for fail");
+    assert_eq!(host.control("a", "fail").text, "received request fail");
     assert_eq!(host.hear(changed), (Outcome::not_running(), NoticedBy::Event));
-    host.prints("(a text that is null)");
+    host.prints("(string is null)");
 }
 
 #[test]
@@ -145,18 +145,18 @@ fn answers_without_a_meaning_and_texts_that_are_none_are_bounded_and_told() {
     let outcome = host.call("a", Verb::Online);
     assert_eq!(failure(&outcome), Some(Failure::Undefined));
     assert!(outcome.text.contains("4711") && outcome.text.contains("caf\u{fffd}"), "{outcome}");
-    // One that failed to open, with a handle that points nowhere: it is neither used nor closed.
+    // `open` fails but stores an invalid handle, which the host must neither use nor close.
     host.open("b", "unruly", &[("answer", "no-open")]);
     let outcome = host.call("b", Verb::Online);
     assert_eq!(failure(&outcome), Some(Failure::Arguments));
     assert!(outcome.text.len() < 5_000, "{}", outcome.text.len());
     host.say(&ToMonitor::Close { id: id("b") });
     host.open("c", "stateless", &[]);
-    assert_eq!(host.call("c", Verb::Online), Outcome::done(), "a null handle is handed back as it came");
+    assert_eq!(host.call("c", Verb::Online), Outcome::done(), "a null handle is passed back unchanged");
     assert_eq!(failure(&host.call("c", Verb::Terminate)), Some(Failure::Unimplemented));
     host.open("d", "unruly", &[("answer", "a\0b")]);
     let outcome = host.call("d", Verb::Online);
-    assert!(outcome.text.contains("answer has a zero byte"), "{outcome}");
+    assert!(outcome.text.contains("answer contains a null byte"), "{outcome}");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn of_several_types_the_good_ones_serve_though_one_is_broken() {
     let types = host.types();
     assert_eq!((types["unruly"].as_deref(), types["stateless"].as_deref()), (None, None));
     let problem = types["without-online"].clone().unwrap();
-    for part in ["no function for `online`", "its version is not UTF-8", "1073741824 parameters"] {
+    for part in ["no function for `online`", "the type's version is not UTF-8", "1073741824 parameters"] {
         assert!(problem.contains(part), "{problem}");
     }
     host.open("a", "without-online", &[]);
@@ -190,5 +190,5 @@ fn garbage_on_every_descriptor_is_no_frame_for_the_daemon() {
     let mut host = Host::start(&libraries.unruly(&[]));
     host.open("bad", "unruly", &[("garbage", "online")]);
     host.ask("bad", Verb::Online, PATIENCE);
-    assert!(host.garbage(), "a frame that is none");
+    assert!(host.garbage(), "expected an invalid frame");
 }

@@ -1,4 +1,4 @@
-/* A plug-in that does what it is told to by the environment and by its parameters, all of it bad. */
+/* A test plug-in that misbehaves as selected by the environment and by resource parameters. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <pthread.h>
@@ -34,7 +34,7 @@ static void misbehave(const char *crash, const char *hang, const char *here) {
         for (;;) pause();
 }
 
-/* What a plug-in that has lost its mind writes, to all descriptors that it can guess. */
+/* Simulates a faulty plug-in by writing garbage to every low-numbered file descriptor. */
 static void garbage(void) {
     static const char line[] = "\xff\xff\xff\xff garbage \n";
     for (int fd = 0; fd < 64; fd++) {
@@ -56,7 +56,7 @@ static steadfast_status un_open(const steadfast_resource *resource, steadfast_ha
     give(it->flaps, sizeof it->flaps, resource, "flaps");
     misbehave(it->crash, it->hang, "open");
     if (!strcmp(it->answer, "no-open")) {
-        memset(text, 'x', size); /* No zero byte anywhere. */
+        memset(text, 'x', size); /* No null terminator. */
         *handle = (void *)1;
         free(it);
         return STEADFAST_ARGUMENTS;
@@ -104,7 +104,7 @@ static steadfast_status un_terminate(steadfast_handle handle, char *text, size_t
 
 static steadfast_status look(unruly *it, const char *verb, char *text, size_t size) {
     steadfast_status status = act(it, verb, text, size);
-    /* While that file is there, every other look finds something else. */
+    /* While the file exists, health checks alternate between running and not running. */
     if (it->flaps[0] && !access(it->flaps, F_OK) && it->looks++ % 2) return STEADFAST_NOT_RUNNING;
     return status == STEADFAST_OK && it->state[0] && access(it->state, F_OK) ? STEADFAST_NOT_RUNNING : status;
 }
@@ -120,7 +120,7 @@ static steadfast_status un_is(steadfast_handle handle, char *text, size_t size) 
 static void *fail_from_elsewhere(void *handle) {
     unruly *it = handle;
     if (it->state[0]) unlink(it->state);
-    host->failed(it->group, it->name, "it fell over");
+    host->failed(it->group, it->name, "simulated failure");
     host->failed(NULL, "\xff", NULL);
     host->log(NULL, NULL);
     return NULL;
@@ -132,17 +132,17 @@ static steadfast_status un_control(steadfast_handle handle, const char *request,
         pthread_create(&thread, NULL, fail_from_elsewhere, handle);
         pthread_detach(thread);
     }
-    snprintf(text, size, "asked for %s", request);
+    snprintf(text, size, "received request %s", request);
     return STEADFAST_OK;
 }
 
 static const steadfast_type unruly_type = {
-    .size = sizeof(steadfast_type), .name = "unruly", .version = "1", .summary = "Whatever goes wrong.",
+    .size = sizeof(steadfast_type), .name = "unruly", .version = "1", .summary = "Misbehaves on request.",
     .open = un_open, .close = un_close, .online = un_online, .offline = un_offline,
     .looks_alive = un_looks, .is_alive = un_is, .terminate = un_terminate, .control = un_control,
 };
 
-/* A null handle is as good as any. */
+/* A null handle is valid. */
 static steadfast_status null_open(const steadfast_resource *resource, steadfast_handle *handle, char *text,
                                   size_t size) {
     (void)resource, (void)handle, (void)text, (void)size;
@@ -154,12 +154,12 @@ static steadfast_status null_call(steadfast_handle handle, char *text, size_t si
     return handle ? STEADFAST_FAILED : STEADFAST_OK;
 }
 static const steadfast_type stateless = {
-    .size = sizeof(steadfast_type), .name = "stateless", .version = "1", .summary = "Hands out null.",
+    .size = sizeof(steadfast_type), .name = "stateless", .version = "1", .summary = "Uses a null handle.",
     .open = null_open, .close = null_close, .online = null_call, .offline = null_call,
     .looks_alive = null_call, .is_alive = null_call,
 };
 
-/* Types with something wrong: usable are the others. */
+/* An invalid type. The other types of the library must remain usable. */
 static const steadfast_type without = {
     .size = sizeof(steadfast_type), .name = "without-online", .version = "\xff", .open = null_open,
     .close = null_close, .offline = null_call, .looks_alive = null_call, .is_alive = null_call,
@@ -173,7 +173,7 @@ static const steadfast_type odd = {.size = sizeof(steadfast_type), .name = "No T
 static const steadfast_type *const good[] = {&unruly_type, &stateless, &without};
 static const steadfast_type *const bad[] = {&small, &unnamed, &odd, NULL, &stateless, &stateless};
 
-/* How the start-up misbehaves: as it was compiled, or as the host was told. */
+/* The startup failure mode: set at compile time, or else by the host's environment. */
 #ifndef HOW
 #define HOW getenv("UNRULY")
 #endif

@@ -1,12 +1,12 @@
-//! Libraries that cannot be loaded, before and after they could: event 1058, and the way back.
+//! Libraries that cannot be loaded, from the start or after a change: event 1058, and recovery.
 
 use crate::built::{Libraries, example_in_rust};
 use crate::supervised::under::{Under, failure, with};
 use resource_api::{Failure, Outcome, Verb};
 use std::fs;
 
-/// Knowledge Base Q218922: an older helper library is put over the newer one. The process that has the
-/// newer one loaded goes on; that the next one could not start is told at once, and so is that it can.
+/// Knowledge Base Q218922: an older helper library overwrites the newer one. The process that has loaded the newer
+/// one keeps running. An event reports immediately that a new process could not start, and another reports the fix.
 #[test]
 fn an_older_helper_put_over_the_newer_one_is_told_with_its_symbol_and_so_is_its_return() {
     let libraries = Libraries::new();
@@ -14,15 +14,15 @@ fn an_older_helper_put_over_the_newer_one_is_told_with_its_symbol_and_so_is_its_
     let library = libraries.example_in_c();
     let device = libraries.path("disk");
     fs::write(&device, "").unwrap();
-    with(async |under| {
-        under.register(&[("vendor-disk", &library)]);
-        under.can_be_used("vendor-disk").await;
-        under.open("data", "vendor-disk", &[("device", device.to_str().unwrap())]);
-        assert_eq!(under.call("data", Verb::Online).await, Outcome::done());
+    with(async |harness| {
+        harness.register(&[("vendor-disk", &library)]);
+        harness.can_be_used("vendor-disk").await;
+        harness.open("data", "vendor-disk", &[("device", device.to_str().unwrap())]);
+        assert_eq!(harness.call("data", Verb::Online).await, Outcome::done());
         let process = Under::process_of(&library);
 
         libraries.helper(3);
-        let told = under.tells(events::PluginNotLoadable::ENTRY, 1).await;
+        let event = harness.tells(events::PluginNotLoadable::ENTRY, 1).await;
         for part in [
             "The resource types vendor-disk cannot be used on this node",
             &format!("Library: {}", libraries.path("libvendor.so.3").display()),
@@ -31,18 +31,18 @@ fn an_older_helper_put_over_the_newer_one_is_told_with_its_symbol_and_so_is_its_
             "libvendor.so.3 (libvendor.so)",
             "To mend it: ",
         ] {
-            assert!(told.contains(part), "{part}: {told}");
+            assert!(event.contains(part), "{part}: {event}");
         }
-        let why = under.is_lost("vendor-disk").await;
-        assert!(why.contains("vendor_is_claimed"), "{why}");
-        assert_eq!(under.call("data", Verb::Probe).await, Outcome::running(), "what runs goes on running");
+        let reason = harness.is_lost("vendor-disk").await;
+        assert!(reason.contains("vendor_is_claimed"), "{reason}");
+        assert_eq!(harness.call("data", Verb::Probe).await, Outcome::running(), "the resource keeps running");
         assert_eq!(Under::process_of(&library), process);
 
         libraries.helper(4);
-        under.tells(events::PluginLoadable::ENTRY, 1).await;
-        under.can_be_used("vendor-disk").await;
-        assert_eq!(under.call("data", Verb::Offline).await, Outcome::done());
-        assert_eq!(under.event_texts(events::PluginNotLoadable::ENTRY).len(), 1);
+        harness.tells(events::PluginLoadable::ENTRY, 1).await;
+        harness.can_be_used("vendor-disk").await;
+        assert_eq!(harness.call("data", Verb::Offline).await, Outcome::done());
+        assert_eq!(harness.event_texts(events::PluginNotLoadable::ENTRY).len(), 1);
     });
 }
 
@@ -51,27 +51,27 @@ fn a_library_that_is_not_there_is_tried_again_when_it_comes_and_others_do_not_wa
     let libraries = Libraries::new();
     let (missing, other) = (libraries.path("late.so"), example_in_rust());
     let flag = libraries.path("flag");
-    with(async |under| {
-        under.register(&[("flag-file", &missing), ("flag-folder", &other)]);
-        under.can_be_used("flag-folder").await;
-        let told = under.tells(events::PluginNotLoadable::ENTRY, 1).await;
-        assert!(told.contains(&format!("Library: {}", missing.display())), "{told}");
-        assert!(told.contains("No such file"), "{told}");
-        under.open("a", "flag-file", &[("path", flag.to_str().unwrap())]);
-        let outcome = under.call("a", Verb::Online).await;
+    with(async |harness| {
+        harness.register(&[("flag-file", &missing), ("flag-folder", &other)]);
+        harness.can_be_used("flag-folder").await;
+        let event = harness.tells(events::PluginNotLoadable::ENTRY, 1).await;
+        assert!(event.contains(&format!("Library: {}", missing.display())), "{event}");
+        assert!(event.contains("No such file"), "{event}");
+        harness.open("a", "flag-file", &[("path", flag.to_str().unwrap())]);
+        let outcome = harness.call("a", Verb::Online).await;
         assert_eq!(failure(&outcome), Some(Failure::NotLoadable), "{outcome}");
         assert!(outcome.text.contains("late.so"), "{outcome}");
 
         fs::copy(&other, &missing).unwrap();
-        under.can_be_used("flag-file").await;
-        let told = under.tells(events::PluginLoadable::ENTRY, 1).await;
-        assert!(told.contains("flag-file") && told.contains("late.so"), "{told}");
-        assert_eq!(under.call("a", Verb::Online).await, Outcome::done());
+        harness.can_be_used("flag-file").await;
+        let event = harness.tells(events::PluginLoadable::ENTRY, 1).await;
+        assert!(event.contains("flag-file") && event.contains("late.so"), "{event}");
+        assert_eq!(harness.call("a", Verb::Online).await, Outcome::done());
 
-        // Taken away while it runs: the next process could not start.
+        // The library is deleted while in use, so a new process could not start.
         fs::remove_file(&missing).unwrap();
-        under.tells(events::PluginNotLoadable::ENTRY, 2).await;
-        assert_eq!(under.call("a", Verb::Probe).await, Outcome::running());
+        harness.tells(events::PluginNotLoadable::ENTRY, 2).await;
+        assert_eq!(harness.call("a", Verb::Probe).await, Outcome::running());
     });
 }
 
@@ -81,16 +81,16 @@ fn a_needed_library_that_is_missing_is_named() {
     libraries.helper(4);
     let library = libraries.example_in_c();
     fs::remove_file(libraries.path("libvendor.so")).unwrap();
-    with(async |under| {
-        under.register(&[("vendor-disk", &library)]);
-        let told = under.tells(events::PluginNotLoadable::ENTRY, 1).await;
+    with(async |harness| {
+        harness.register(&[("vendor-disk", &library)]);
+        let event = harness.tells(events::PluginNotLoadable::ENTRY, 1).await;
         assert!(
-            told.contains("Library: libvendor.so. Missing symbol: none. Expected: libvendor.so"),
-            "{told}"
+            event.contains("Library: libvendor.so. Missing symbol: none. Expected: libvendor.so"),
+            "{event}"
         );
-        assert!(told.contains("`apt-file search libvendor.so`"), "{told}");
+        assert!(event.contains("`apt-file search libvendor.so`"), "{event}");
         libraries.helper(4);
-        under.can_be_used("vendor-disk").await;
+        harness.can_be_used("vendor-disk").await;
     });
 }
 
@@ -99,10 +99,10 @@ fn what_is_no_plug_in_is_told_though_it_is_a_sound_library() {
     let libraries = Libraries::new();
     libraries.helper(4);
     let library = libraries.path("libvendor.so.4");
-    with(async |under| {
-        under.register(&[("vendor-disk", &library)]);
-        let told = under.tells(events::PluginNotLoadable::ENTRY, 1).await;
-        assert!(told.contains("no plug-in of Steadfast"), "{told}");
+    with(async |harness| {
+        harness.register(&[("vendor-disk", &library)]);
+        let event = harness.tells(events::PluginNotLoadable::ENTRY, 1).await;
+        assert!(event.contains("not a Steadfast plug-in"), "{event}");
         assert_eq!(Under::process_of(&library), None);
     });
 }
@@ -112,16 +112,16 @@ fn a_start_up_that_fails_is_told_once_and_tried_again_when_the_file_changes() {
     let libraries = Libraries::new();
     let library = libraries.unruly(&["-DHOW=\"refuse\""]);
     let other = example_in_rust();
-    with(async |under| {
-        under.register(&[("unruly", &library), ("flag-file", &other)]);
-        let told = under.tells(events::PluginStartupFailed::ENTRY, 1).await;
-        assert!(told.contains("its start-up failed: no licence"), "{told}");
-        under.can_be_used("flag-file").await;
-        assert!(under.is_lost("unruly").await.contains("no licence"));
+    with(async |harness| {
+        harness.register(&[("unruly", &library), ("flag-file", &other)]);
+        let event = harness.tells(events::PluginStartupFailed::ENTRY, 1).await;
+        assert!(event.contains("the startup function failed (no licence)"), "{event}");
+        harness.can_be_used("flag-file").await;
+        assert!(harness.is_lost("unruly").await.contains("no licence"));
         libraries.unruly(&[]);
-        under.can_be_used("unruly").await;
-        under.tells(events::PluginLoadable::ENTRY, 1).await;
-        assert_eq!(under.event_texts(events::PluginStartupFailed::ENTRY).len(), 1, "tried often, told once");
+        harness.can_be_used("unruly").await;
+        harness.tells(events::PluginLoadable::ENTRY, 1).await;
+        assert_eq!(harness.event_texts(events::PluginStartupFailed::ENTRY).len(), 1, "retries raise no event");
     });
 }
 
@@ -129,9 +129,9 @@ fn a_start_up_that_fails_is_told_once_and_tried_again_when_the_file_changes() {
 fn a_start_up_that_crashes_is_told_as_one_that_fails() {
     let libraries = Libraries::new();
     let library = libraries.unruly(&["-DHOW=\"crash\""]);
-    with(async |under| {
-        under.register(&[("unruly", &library)]);
-        let told = under.tells(events::PluginStartupFailed::ENTRY, 1).await;
-        assert!(told.contains("was ended by signal 11 during its start-up"), "{told}");
+    with(async |harness| {
+        harness.register(&[("unruly", &library)]);
+        let event = harness.tells(events::PluginStartupFailed::ENTRY, 1).await;
+        assert!(event.contains("was ended by signal 11 during its start-up"), "{event}");
     });
 }

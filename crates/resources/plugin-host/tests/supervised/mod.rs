@@ -1,6 +1,6 @@
-//! The daemon's supervisor, and the plug-in host with real plug-ins: what becomes of a library that is
-//! missing, replaced by an older one, or misbehaves, while everything else goes on.
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
+//! Tests of the daemon's supervisor with the plug-in host and real plug-ins: a library that is missing,
+//! downgraded or faulty is reported and does not affect the others.
+#![allow(clippy::unwrap_used, reason = "a panic here fails the test")]
 
 mod broken;
 mod registration;

@@ -1,4 +1,4 @@
-//! Types come and go with the desired state, and so do the processes of their libraries.
+//! Types are registered and unregistered with the desired state, which starts and stops their host processes.
 
 use crate::built::{Libraries, example_in_rust};
 use crate::supervised::under::{Under, failure, hear, id, kind, with};
@@ -9,33 +9,33 @@ use tokio::time::{Duration, sleep};
 #[test]
 fn a_library_is_a_process_for_as_long_as_a_type_is_registered_to_it() {
     let library = example_in_rust();
-    with(async |under| {
-        under.register(&[("flag-file", &library), ("flag-folder", &library)]);
-        under.can_be_used("flag-file").await;
-        under.can_be_used("flag-folder").await;
+    with(async |harness| {
+        harness.register(&[("flag-file", &library), ("flag-folder", &library)]);
+        harness.can_be_used("flag-file").await;
+        harness.can_be_used("flag-folder").await;
         let process = Under::process_of(&library).unwrap();
-        // One type less: nothing is started anew.
-        under.register(&[("flag-folder", &library)]);
-        under.can_be_used("flag-folder").await;
-        assert!(!under.monitors.standings().contains_key(&kind("flag-file")));
+        // Unregistering one of the types does not restart the process.
+        harness.register(&[("flag-folder", &library)]);
+        harness.can_be_used("flag-folder").await;
+        assert!(!harness.monitors.standings().contains_key(&kind("flag-file")));
         assert_eq!(Under::process_of(&library), Some(process));
-        under.register(&[]);
+        harness.register(&[]);
         while Under::process_of(&library).is_some() {
             sleep(Duration::from_millis(10)).await;
         }
-        assert!(under.event_texts(events::MonitorDied::ENTRY).is_empty(), "nothing of this is an accident");
+        assert!(harness.event_texts(events::MonitorDied::ENTRY).is_empty(), "the exit was intended");
     });
 }
 
 #[test]
 fn a_type_that_the_library_does_not_have_is_lost_and_its_others_are_not() {
     let library = example_in_rust();
-    with(async |under| {
-        under.register(&[("flag-file", &library), ("flag-pole", &library)]);
-        let why = under.is_lost("flag-pole").await;
-        assert!(why.ends_with("has no type `flag-pole`; it has: flag-file, flag-folder"), "{why}");
-        under.can_be_used("flag-file").await;
-        assert!(under.monitors.describe(&kind("flag-pole")).await.unwrap_err().contains("no type"));
+    with(async |harness| {
+        harness.register(&[("flag-file", &library), ("flag-pole", &library)]);
+        let reason = harness.is_lost("flag-pole").await;
+        assert!(reason.ends_with("has no type `flag-pole`; it has: flag-file, flag-folder"), "{reason}");
+        harness.can_be_used("flag-file").await;
+        assert!(harness.monitors.describe(&kind("flag-pole")).await.unwrap_err().contains("no type"));
     });
 }
 
@@ -43,21 +43,21 @@ fn a_type_that_the_library_does_not_have_is_lost_and_its_others_are_not() {
 fn a_library_says_what_its_types_are_before_anybody_registers_them() {
     let libraries = Libraries::new();
     let library = example_in_rust();
-    with(async |under| {
+    with(async |harness| {
         let path = library.to_str().unwrap().parse().unwrap();
-        let said = under.monitors.describe_in(&kind("flag-file"), &path).await.unwrap();
-        assert_eq!(said.parameters[0].name, "path");
-        let why = under.monitors.describe_in(&kind("flag-pole"), &path).await.unwrap_err();
-        assert!(why.contains("has no type `flag-pole`"), "{why}");
-        assert_eq!(Under::process_of(&library), None, "it has ended again");
-        let nothing = libraries.path("nothing.so");
-        let path = nothing.to_str().unwrap().parse().unwrap();
-        let why = under.monitors.describe_in(&kind("a"), &path).await.unwrap_err();
-        assert!(why.contains("nothing.so"), "{why}");
-        let refuses = libraries.unruly(&["-DABI=0"]);
-        let path = refuses.to_str().unwrap().parse().unwrap();
-        let why = under.monitors.describe_in(&kind("unruly"), &path).await.unwrap_err();
-        assert!(why.contains("too old"), "{why}");
+        let description = harness.monitors.describe_in(&kind("flag-file"), &path).await.unwrap();
+        assert_eq!(description.parameters[0].name, "path");
+        let reason = harness.monitors.describe_in(&kind("flag-pole"), &path).await.unwrap_err();
+        assert!(reason.contains("has no type `flag-pole`"), "{reason}");
+        assert_eq!(Under::process_of(&library), None, "the temporary host has exited");
+        let missing = libraries.path("nothing.so");
+        let path = missing.to_str().unwrap().parse().unwrap();
+        let reason = harness.monitors.describe_in(&kind("a"), &path).await.unwrap_err();
+        assert!(reason.contains("nothing.so"), "{reason}");
+        let too_old = libraries.unruly(&["-DABI=0"]);
+        let path = too_old.to_str().unwrap().parse().unwrap();
+        let reason = harness.monitors.describe_in(&kind("unruly"), &path).await.unwrap_err();
+        assert!(reason.contains("too old"), "{reason}");
     });
 }
 
@@ -67,18 +67,18 @@ fn a_resource_whose_type_gets_another_library_is_looked_after_by_that_one() {
     let (first, second) = (example_in_rust(), libraries.path("moved.so"));
     std::fs::copy(&first, &second).unwrap();
     let flag = libraries.path("flag");
-    with(async |under| {
-        under.register(&[("flag-file", &first)]);
-        under.open("a", "flag-file", &[("path", flag.to_str().unwrap())]);
-        assert_eq!(under.call("a", Verb::Online).await, Outcome::done());
-        let mut news = under.monitors.news();
-        under.register(&[("flag-file", &second)]);
-        let adopted = hear(&mut news, |change| matches!(change, Change::Adopted { .. })).await;
+    with(async |harness| {
+        harness.register(&[("flag-file", &first)]);
+        harness.open("a", "flag-file", &[("path", flag.to_str().unwrap())]);
+        assert_eq!(harness.call("a", Verb::Online).await, Outcome::done());
+        let mut changes = harness.monitors.news();
+        harness.register(&[("flag-file", &second)]);
+        let adopted = hear(&mut changes, |change| matches!(change, Change::Adopted { .. })).await;
         assert_eq!(adopted, Change::Adopted { id: id("a"), outcome: Outcome::running() });
-        assert_eq!(under.call("a", Verb::Offline).await, Outcome::done());
-        // Not registered at all any more: nobody else has such a type.
-        under.register(&[]);
-        let outcome = under.call_within("a", Verb::Probe, Duration::from_millis(200)).await;
+        assert_eq!(harness.call("a", Verb::Offline).await, Outcome::done());
+        // After the type is unregistered, no monitor provides it.
+        harness.register(&[]);
+        let outcome = harness.call_within("a", Verb::Probe, Duration::from_millis(200)).await;
         assert_eq!(failure(&outcome), Some(Failure::NotLoadable), "{outcome}");
     });
 }

@@ -1,4 +1,4 @@
-//! The supervisor under test, and what it tells.
+//! The test harness: a supervisor and the events that it raises.
 
 use model::TypeName;
 use model::desired::{TypeSpec, Value};
@@ -13,10 +13,10 @@ use tempfile::TempDir;
 use tokio::sync::broadcast;
 use tokio::time::sleep;
 
-/// Generous: whatever a test waits for comes within it, or never.
+/// The upper bound for every wait. It is generous, so that only a real failure exceeds it.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Between two looks.
+/// The interval at which wait loops poll.
 const LOOK: Duration = Duration::from_millis(10);
 
 pub(crate) struct Under {
@@ -25,21 +25,21 @@ pub(crate) struct Under {
     _folder: TempDir,
 }
 
-/// Runs a test with a supervisor whose monitor of the built-in types cannot be started: what plug-ins
-/// need is none of its business.
+/// Runs a test with a supervisor whose monitor for the built-in types cannot start, which shows that plug-ins
+/// do not depend on that monitor.
 pub(crate) fn with<F: Future<Output = ()>>(test: impl FnOnce(Arc<Under>) -> F) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let folder = tempfile::tempdir().unwrap();
-        let told: Arc<Mutex<Vec<events::Draft>>> = Arc::default();
-        let noted = told.clone();
+        let dir = tempfile::tempdir().unwrap();
+        let raised: Arc<Mutex<Vec<events::Draft>>> = Arc::default();
+        let recorded = raised.clone();
         let program = |path: &str| Program { path: path.into(), ..Program::plugin_host() };
-        let dirs = RuntimeDirs::without_cgroups("n1", folder.path().to_owned());
+        let dirs = RuntimeDirs::without_cgroups("n1", dir.path().to_owned());
         let host = program(env!("CARGO_BIN_EXE_steadfast-plugin-host"));
-        let tell = move |event| noted.lock().unwrap().push(event);
-        let monitors = Monitors::new(dirs, program("/no/steadfast"), host, tell);
-        let under = Arc::new(Under { monitors: monitors.clone(), told, _folder: folder });
-        tokio::time::timeout(PATIENCE * 2, test(under)).await.unwrap();
+        let raise_event = move |event| recorded.lock().unwrap().push(event);
+        let monitors = Monitors::new(dirs, program("/no/steadfast"), host, raise_event);
+        let harness = Arc::new(Under { monitors: monitors.clone(), told: raised, _folder: dir });
+        tokio::time::timeout(PATIENCE * 2, test(harness)).await.unwrap();
         monitors.stop().await;
     });
 }
@@ -69,11 +69,11 @@ impl Under {
         self.monitors.register(&types.iter().map(spec).collect::<Vec<_>>());
     }
 
-    pub(crate) fn open(&self, name: &str, of: &str, parameters: &[(&str, &str)]) {
-        let given = |(name, value): &(&str, &str)| ((*name).to_owned(), Value::Text((*value).to_owned()));
+    pub(crate) fn open(&self, name: &str, type_name: &str, parameters: &[(&str, &str)]) {
+        let to_parameter = |(name, value): &(&str, &str)| ((*name).to_owned(), Value::Text((*value).to_owned()));
         let checks = Checks { looks_alive_ms: 0, is_alive_ms: 0, ..Checks::default() };
-        let parameters: BTreeMap<_, _> = parameters.iter().map(given).collect();
-        self.monitors.open(Instance { id: id(name), kind: kind(of), parameters, checks, reserved: false });
+        let parameters: BTreeMap<_, _> = parameters.iter().map(to_parameter).collect();
+        self.monitors.open(Instance { id: id(name), kind: kind(type_name), parameters, checks, reserved: false });
     }
 
     pub(crate) async fn call(&self, name: &str, verb: Verb) -> Outcome {
@@ -91,7 +91,7 @@ impl Under {
         }
     }
 
-    /// Waits until this type cannot be used, and why.
+    /// Waits until this type is unavailable, and returns the reason.
     pub(crate) async fn is_lost(&self, name: &str) -> String {
         loop {
             if let Some(Err(problem)) = self.monitors.standings().remove(&kind(name)) {
@@ -101,13 +101,13 @@ impl Under {
         }
     }
 
-    /// All that was told of this event.
+    /// The texts of all occurrences of this event so far.
     pub(crate) fn event_texts(&self, entry: &events::Entry) -> Vec<String> {
-        let told = self.told.lock().unwrap();
-        told.iter().filter(|draft| draft.entry.id == entry.id).map(events::Draft::text).collect()
+        let raised = self.told.lock().unwrap();
+        raised.iter().filter(|draft| draft.entry.id == entry.id).map(events::Draft::text).collect()
     }
 
-    /// Waits until this event has been told that often; the last text.
+    /// Waits until this event has been raised `times` times, and returns the text of that occurrence.
     pub(crate) async fn tells(&self, entry: &events::Entry, times: usize) -> String {
         loop {
             if let Some(text) = self.event_texts(entry).get(times - 1) {
@@ -117,24 +117,24 @@ impl Under {
         }
     }
 
-    /// The process that has loaded a library: a child of this test, which is a process of its own.
+    /// The PID of the host for a library. Searches only the children of this test, which runs in its own process.
     pub(crate) fn process_of(library: &Path) -> Option<u32> {
         let tasks = fs::read_dir("/proc/self/task").unwrap().flatten();
         let children = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
-        let all = children.collect::<Vec<_>>().join(" ");
+        let pids = children.collect::<Vec<_>>().join(" ");
         let argument = format!("\0{}\0", library.display());
-        let has_it = |pid: &u32| {
+        let hosts_library = |pid: &u32| {
             fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.ends_with(argument.as_bytes()))
         };
-        all.split_whitespace().filter_map(|pid| pid.parse().ok()).find(has_it)
+        pids.split_whitespace().filter_map(|pid| pid.parse().ok()).find(hosts_library)
     }
 }
 
-/// Waits for news of this kind.
-pub(crate) async fn hear(news: &mut broadcast::Receiver<Change>, meant: impl Fn(&Change) -> bool) -> Change {
+/// Waits for a change that satisfies the predicate.
+pub(crate) async fn hear(changes: &mut broadcast::Receiver<Change>, predicate: impl Fn(&Change) -> bool) -> Change {
     loop {
-        let change = news.recv().await.unwrap();
-        if meant(&change) {
+        let change = changes.recv().await.unwrap();
+        if predicate(&change) {
             return change;
         }
     }
