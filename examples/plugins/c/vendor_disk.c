@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT OR Apache-2.0
  *
- * A native plug-in in C, to copy from: the type `vendor-disk`, served by a vendor's library, which
- * needs another library of the vendor (vendor_helper.c) at version 4.
+ * An example of a native plug-in in C; use it as a template. It implements the type `vendor-disk`, and
+ * depends on version 4 of another library from the same vendor (vendor_helper.c).
  *
  *   cc -shared -fPIC -DVENDOR_VERSION=4 -Wl,-soname,libvendor.so -o libvendor.so.4 vendor_helper.c
  *   ln -s libvendor.so.4 libvendor.so
@@ -29,7 +29,7 @@ typedef struct {
     char *owner;
 } disk;
 
-/* A status with a reason. */
+/* Formats a message into the host's buffer and returns the given status. */
 __attribute__((format(printf, 4, 5)))
 static steadfast_status because(steadfast_status status, char *text, size_t size, const char *form, ...) {
     va_list rest;
@@ -58,12 +58,12 @@ static steadfast_status disk_open(const steadfast_resource *resource, steadfast_
     if (!device || device[0] != '/')
         return because(STEADFAST_NOT_CONFIGURED, text, size, "`device` is not an absolute path");
     disk *it = calloc(1, sizeof *it);
-    if (!it) return because(STEADFAST_FAILED, text, size, "no memory");
+    if (!it) return because(STEADFAST_FAILED, text, size, "out of memory");
     it->device = strdup(device);
     it->owner = strdup(resource->node);
     if (!it->device || !it->owner) {
         disk_close(it);
-        return because(STEADFAST_FAILED, text, size, "no memory");
+        return because(STEADFAST_FAILED, text, size, "out of memory");
     }
     *handle = it;
     return STEADFAST_OK;
@@ -90,9 +90,9 @@ static steadfast_status disk_online(steadfast_handle handle, char *text, size_t 
 static steadfast_status disk_offline(steadfast_handle handle, char *text, size_t size) {
     disk *it = handle;
     int error = vendor_disclaim(it->device, it->owner);
-    /* Held by another node: then it does not run here. */
+    /* Another node holds the disk, so the resource is not running on this node. */
     if (error == EBUSY) return STEADFAST_NOT_RUNNING;
-    if (error) return because(STEADFAST_FAILED, text, size, "cannot let go of %s: %s", it->device, strerror(error));
+    if (error) return because(STEADFAST_FAILED, text, size, "cannot release %s: %s", it->device, strerror(error));
     return STEADFAST_OK;
 }
 
@@ -106,7 +106,7 @@ static steadfast_status disk_look(steadfast_handle handle, char *text, size_t si
 static steadfast_status disk_control(steadfast_handle handle, const char *request, char *text, size_t size) {
     disk *it = handle;
     if (!strcmp(request, "device")) return because(STEADFAST_OK, text, size, "%s", it->device);
-    return because(STEADFAST_ARGUMENTS, text, size, "the only request is `device`");
+    return because(STEADFAST_ARGUMENTS, text, size, "the only supported request is `device`");
 }
 
 static const steadfast_parameter parameters[] = {
@@ -146,7 +146,7 @@ static const steadfast_plugin plugin = {
 
 const steadfast_plugin *steadfast_plugin_startup(const steadfast_host *offered, char *text, size_t size) {
     if (offered->abi_oldest > plugin.abi || offered->abi_newest < plugin.abi) {
-        snprintf(text, size, "this library speaks version %u alone", plugin.abi);
+        snprintf(text, size, "this library supports only ABI version %u", plugin.abi);
         return NULL;
     }
     host = offered;

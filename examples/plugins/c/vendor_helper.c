@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT OR Apache-2.0
  *
- * The library that the plug-in beside it needs, as a vendor would ship it for several programs. Built
- * with -DVENDOR_VERSION=3 it is the older one, which lacks a function. Nothing in the file says so but
- * the function that is missing: that is how an older copy over a newer one goes unnoticed.
+ * A library that vendor_disk.c depends on, as a vendor would ship it for several programs. With
+ * -DVENDOR_VERSION=3 it builds the older version, which lacks one function. The file has no other sign of its
+ * version, which is why overwriting the newer library with the older one goes unnoticed.
  */
 #define _GNU_SOURCE
 #include "vendor_helper.h"
@@ -17,7 +17,7 @@ static void record_of(const char *device, char *path, size_t size) {
     snprintf(path, size, "%s.owner", device);
 }
 
-/* Who holds it; an empty text if nobody does. */
+/* Reads the current owner into `owner`, which is empty if the device is unclaimed. Returns 0 or an errno. */
 static int holder(const char *device, char *owner, size_t size) {
     char path[4096];
     record_of(device, path, sizeof path);
@@ -37,7 +37,7 @@ int vendor_claim(const char *device, const char *owner) {
     if (error) return error;
     if (now[0]) return strcmp(now, owner) ? EBUSY : 0;
     record_of(device, path, sizeof path);
-    /* Written first and put in place whole: one that is ended in between leaves no record without a name. */
+    /* Write a temporary file and link it into place, so that a crash cannot leave a record without an owner. */
     snprintf(written_path, sizeof written_path, "%s.%s", path, owner);
     int file = open(written_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (file < 0) return errno;

@@ -2,11 +2,11 @@
 #ifndef VENDOR_HELPER_H
 #define VENDOR_HELPER_H
 
-/* Who holds a device: a record beside it. All return 0 if it worked, or an errno. */
+/* The owner of a device is recorded in the file DEVICE.owner. Both return 0 on success, or an errno. */
 int vendor_claim(const char *device, const char *owner);
 int vendor_disclaim(const char *device, const char *owner);
 
-/* Since version 4. 1: this owner holds it, 0: nobody or another one does, negative: an errno. */
+/* Since version 4. Returns 1 if this owner holds the device, 0 if it does not, or a negated errno. */
 int vendor_is_claimed(const char *device, const char *owner);
 
 #endif

@@ -1,12 +1,12 @@
-//! A native plug-in in Rust, to copy from: two resource types in one library.
+//! An example of a native plug-in in Rust, with two resource types in one library. Use it as a template.
 //!
-//! `flag-file` is a file, and `flag-folder` a folder, that exists while the resource is online. That is
-//! little, but it has all that a type needs: it is found again from its parameters alone, by whichever
-//! process comes next; `offline` of what is not there is done; and a look changes nothing.
+//! `flag-file` is a file, and `flag-folder` a directory, that exists while the resource is online. Both are
+//! minimal, but meet all requirements for a type: any later process can find the resource from its parameters
+//! alone, `offline` succeeds if the resource is already stopped, and health checks have no side effects.
 //!
-//! The functions that the host calls are thin: `call` turns a handle into a reference, and a reason
-//! into a text. The types themselves are safe code, and return what went wrong.
-#![allow(unsafe_code, reason = "a C interface: pointers come in, and a function is exported by its name")]
+//! The entry points are thin wrappers: `call_method` converts the handle into a reference and writes the error
+//! message to the host's buffer. The types themselves are safe code that returns a `Result`.
+#![allow(unsafe_code, reason = "the C interface passes raw pointers and needs unmangled symbols")]
 
 use resource_api::abi;
 use std::ffi::{CStr, c_char};
@@ -15,19 +15,19 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::ptr;
 
-/// A resource: where it is, and which of the two.
+/// A resource: its path, and whether it is a directory or a file.
 struct Flag {
     path: PathBuf,
     is_folder: bool,
 }
 
-/// A status, and why.
+/// The result of an operation. An error consists of a status code and a message.
 type Answer = Result<(), (abi::Status, String)>;
 
 impl Flag {
     fn online(&self) -> Answer {
-        let made = if self.is_folder { fs::create_dir_all(&self.path) } else { fs::write(&self.path, "") };
-        self.done("make", made)
+        let created = if self.is_folder { fs::create_dir_all(&self.path) } else { fs::write(&self.path, "") };
+        self.done("create", created)
     }
 
     fn offline(&self) -> Answer {
@@ -38,74 +38,79 @@ impl Flag {
         }
     }
 
-    fn look(&self) -> Answer {
+    fn check(&self) -> Answer {
         match fs::metadata(&self.path) {
-            Ok(found) if found.is_dir() == self.is_folder => Ok(()),
-            Ok(_) => Err((abi::FAILED, format!("{} is something else", self.path.display()))),
+            Ok(metadata) if metadata.is_dir() == self.is_folder => Ok(()),
+            Ok(_) => Err((abi::FAILED, format!("{} has the wrong file type", self.path.display()))),
             Err(error) if error.kind() == ErrorKind::NotFound => Err((abi::NOT_RUNNING, String::new())),
-            Err(error) => self.done("look at", Err(error)),
+            Err(error) => self.done("check", Err(error)),
         }
     }
 
     fn validate(&self) -> Answer {
         match self.path.parent() {
-            Some(folder) if self.path.is_absolute() && folder.is_dir() => Ok(()),
-            _ => Err((abi::ARGUMENTS, format!("{} is in no folder here", self.path.display()))),
+            Some(dir) if self.path.is_absolute() && dir.is_dir() => Ok(()),
+            _ => Err((
+                abi::ARGUMENTS,
+                format!("{} is not an absolute path in an existing directory", self.path.display()),
+            )),
         }
     }
 
-    fn done(&self, what: &str, result: std::io::Result<()>) -> Answer {
+    fn done(&self, action: &str, result: std::io::Result<()>) -> Answer {
         let status = |kind| if kind == ErrorKind::PermissionDenied { abi::PERMISSION } else { abi::FAILED };
-        let why = |error| format!("cannot {what} {}: {error}", self.path.display());
-        result.map_err(|error| (status(error.kind()), why(error)))
+        let message = |error| format!("could not {action} {}: {error}", self.path.display());
+        result.map_err(|error| (status(error.kind()), message(error)))
     }
 }
 
-/// Writes a reason into the host's room, as far as it fits, and a zero byte.
+/// Writes a null-terminated message to the host's buffer, truncating it if necessary.
 ///
 /// # Safety
-/// `text` has room for `size` bytes.
-unsafe fn write_reason(text: *mut c_char, size: usize, why: &str) {
-    if let Some(room) = size.checked_sub(1) {
-        let length = why.len().min(room);
-        // SAFETY: `length` and one more are not more than `size`.
+/// `text` must be writable for `size` bytes.
+unsafe fn write_reason(text: *mut c_char, size: usize, reason: &str) {
+    if let Some(capacity) = size.checked_sub(1) {
+        let length = reason.len().min(capacity);
+        // SAFETY: `length + 1` does not exceed `size`.
         unsafe {
-            ptr::copy_nonoverlapping(why.as_ptr(), text.cast(), length);
+            ptr::copy_nonoverlapping(reason.as_ptr(), text.cast(), length);
             text.add(length).write(0);
         }
     }
 }
 
+/// Calls a method of [`Flag`] for a handle, and converts the result into a status code and a message.
+///
 /// # Safety
-/// The handle is one that `open` handed out and that is not closed; `text` has room for `size` bytes.
+/// `handle` must come from `open` and not be closed yet. `text` must be writable for `size` bytes.
 unsafe fn call(
-    what: fn(&Flag) -> Answer,
+    method: fn(&Flag) -> Answer,
     handle: abi::Handle,
     text: *mut c_char,
     size: usize,
 ) -> abi::Status {
-    // SAFETY: `open` made it from a box of this type, and the host closes it only after all calls.
+    // SAFETY: `open` created the handle from a `Box<Flag>`, and the host closes it only after all calls return.
     let flag = unsafe { &*handle.cast::<Flag>() };
-    match what(flag) {
+    match method(flag) {
         Ok(()) => abi::OK,
-        Err((status, why)) => {
-            // SAFETY: as the caller says.
-            unsafe { write_reason(text, size, &why) };
+        Err((status, reason)) => {
+            // SAFETY: guaranteed by the caller.
+            unsafe { write_reason(text, size, &reason) };
             status
         }
     }
 }
 
-/// A function of the table, for a function of [`Flag`].
+/// Defines a C entry point for each named method of [`Flag`].
 macro_rules! calls {
     ($($name:ident)*) => {$(
         unsafe extern "C" fn $name(handle: abi::Handle, text: *mut c_char, size: usize) -> abi::Status {
-            // SAFETY: the host keeps to the header.
+            // SAFETY: the host passes an open handle and a buffer of `size` bytes, as the header specifies.
             unsafe { call(Flag::$name, handle, text, size) }
         }
     )*};
 }
-calls!(online offline look validate);
+calls!(online offline check validate);
 
 unsafe extern "C" fn open<const IS_FOLDER: bool>(
     resource: *const abi::Resource,
@@ -113,29 +118,29 @@ unsafe extern "C" fn open<const IS_FOLDER: bool>(
     text: *mut c_char,
     size: usize,
 ) -> abi::Status {
-    // SAFETY: the host gives a structure as the header describes it, which lives until this returns.
+    // SAFETY: the host passes a structure as the header describes it, valid until this function returns.
     let resource = unsafe { &*resource };
-    for number in 0..resource.parameters_count {
-        // SAFETY: an array of as many, of texts that end with a zero byte.
+    for index in 0..resource.parameters_count {
+        // SAFETY: the array has `parameters_count` entries, whose strings are null-terminated.
         let (name, value) = unsafe {
-            let given = *resource.parameters.add(number);
-            (CStr::from_ptr(given.name), CStr::from_ptr(given.value))
+            let parameter = *resource.parameters.add(index);
+            (CStr::from_ptr(parameter.name), CStr::from_ptr(parameter.value))
         };
         if name == c"path" {
             let path = PathBuf::from(value.to_string_lossy().into_owned());
             let flag = Box::new(Flag { path, is_folder: IS_FOLDER });
-            // SAFETY: the host has room for a handle there.
+            // SAFETY: the host passes a writable location for the handle.
             unsafe { *handle = Box::into_raw(flag).cast() };
             return abi::OK;
         }
     }
-    // SAFETY: room of that size, says the host.
+    // SAFETY: the host passes a buffer of `size` bytes.
     unsafe { write_reason(text, size, "parameter `path` is missing") };
     abi::NOT_CONFIGURED
 }
 
 unsafe extern "C" fn close(handle: abi::Handle) {
-    // SAFETY: made by `open` from a box, and given back once.
+    // SAFETY: `open` created the handle from a `Box<Flag>`, and the host closes it only once.
     drop(unsafe { Box::from_raw(handle.cast::<Flag>()) });
 }
 
@@ -143,18 +148,18 @@ unsafe extern "C" fn close(handle: abi::Handle) {
 #[repr(transparent)]
 struct Table<T>(T);
 
-// SAFETY: the tables point to constants and functions only, and nobody changes them.
+// SAFETY: the tables point only to constants and functions, and are never modified.
 unsafe impl<T> Sync for Table<T> {}
 
 const fn size<T>() -> u32 {
-    // No table has four gigabytes.
+    // The cast cannot truncate, because every table is far smaller than 4 GiB.
     size_of::<T>() as u32
 }
 
 static PARAMETERS: Table<[abi::Parameter; 1]> = Table([abi::Parameter {
     size: size::<abi::Parameter>(),
     name: c"path".as_ptr(),
-    summary: c"What exists while the resource is online.".as_ptr(),
+    summary: c"The path that exists while the resource is online.".as_ptr(),
     default_value: ptr::null(),
     required: 1,
 }]);
@@ -171,8 +176,8 @@ const fn kind(name: &'static CStr, summary: &'static CStr, open: abi::Open) -> T
         close: Some(close),
         online: Some(online),
         offline: Some(offline),
-        looks_alive: Some(look),
-        is_alive: Some(look),
+        looks_alive: Some(check),
+        is_alive: Some(check),
         terminate: Some(offline),
         reserve: None,
         release: None,
@@ -182,7 +187,7 @@ const fn kind(name: &'static CStr, summary: &'static CStr, open: abi::Open) -> T
 }
 
 static FILE: Table<abi::Type> = kind(c"flag-file", c"A file that exists while online.", open::<false>);
-static FOLDER: Table<abi::Type> = kind(c"flag-folder", c"A folder that exists while online.", open::<true>);
+static FOLDER: Table<abi::Type> = kind(c"flag-folder", c"A directory that exists while online.", open::<true>);
 static TYPES: Table<[*const abi::Type; 2]> = Table([(&raw const FILE).cast(), (&raw const FOLDER).cast()]);
 static PLUGIN: Table<abi::Plugin> = Table(abi::Plugin {
     size: size::<abi::Plugin>(),
@@ -193,26 +198,26 @@ static PLUGIN: Table<abi::Plugin> = Table(abi::Plugin {
     types_count: 2,
 });
 
-/// The versions of the interface that this library speaks.
+/// The oldest and newest ABI version that this library supports.
 #[unsafe(no_mangle)]
-#[allow(non_upper_case_globals, reason = "the header names it")]
+#[allow(non_upper_case_globals, reason = "the header defines this name")]
 pub static steadfast_plugin_abi: [u32; 2] = [1, 1];
 
-/// Called once by the host.
+/// The startup function, which the host calls once. Returns the plug-in table, or null on an ABI mismatch.
 ///
 /// # Safety
-/// As the header says.
+/// `host` must point to a valid host table, and `text` must be writable for `size` bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn steadfast_plugin_startup(
     host: *const abi::Host,
     text: *mut c_char,
     size: usize,
 ) -> *const abi::Plugin {
-    // SAFETY: the host gives its own table.
+    // SAFETY: the host passes a pointer to its own table.
     let host = unsafe { &*host };
     if !(host.abi_oldest..=host.abi_newest).contains(&1) {
-        // SAFETY: room of that size, says the host.
-        unsafe { write_reason(text, size, "this library speaks version 1 alone") };
+        // SAFETY: the host passes a buffer of `size` bytes.
+        unsafe { write_reason(text, size, "this library supports only ABI version 1") };
         return ptr::null();
     }
     (&raw const PLUGIN).cast()
