@@ -1,15 +1,15 @@
-//! Control groups, version 2: all that a resource started, and nothing else.
+//! Control groups (cgroup v2), used to track exactly the processes that a resource started.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A cgroup of version 2.
+/// A cgroup in the v2 hierarchy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cgroup(PathBuf);
 
-/// What did not work with a cgroup.
+/// A failed operation on a cgroup.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what} {}: {source}", path.display())]
 pub struct CgroupError {
@@ -20,7 +20,7 @@ pub struct CgroupError {
 }
 
 impl Cgroup {
-    /// The folder of this process's own cgroup of version 2, if cgroups can be made below it.
+    /// Returns the directory of this process's own v2 cgroup, if child cgroups can be created in it.
     #[must_use]
     pub fn writable_base() -> Option<PathBuf> {
         let own = fs::read_to_string("/proc/self/cgroup").ok()?;
@@ -31,46 +31,46 @@ impl Cgroup {
             let (point, kind) = (words.nth(1)?, words.next()?);
             (kind == "cgroup2").then(|| PathBuf::from(point))
         })?;
-        let folder = mount.join(path.trim_start_matches('/'));
-        // Only an attempt tells: it may be mounted read-only, or belong to somebody else.
-        let trial = Self::below(&folder, &format!("steadfast-trial-{}", std::process::id())).ok()?;
+        let dir = mount.join(path.trim_start_matches('/'));
+        // Test by creating a cgroup: the hierarchy may be mounted read-only, or be owned by another user.
+        let trial = Self::below(&dir, &format!("steadfast-trial-{}", std::process::id())).ok()?;
         trial.remove().ok()?;
-        Some(folder)
+        Some(dir)
     }
 
-    /// The one of this name below that folder; made, if it is not there. The folder must be one that
-    /// this program may make cgroups in, and none that holds processes and limits at the same time.
+    /// Opens the cgroup `name` under `dir`, creating it if necessary. This process must be allowed to create
+    /// cgroups in `dir`, and `dir` must not both contain processes and enforce limits.
     ///
     /// # Errors
-    /// If it cannot be made, or is none of version 2.
-    pub fn below(folder: &Path, name: &str) -> Result<Self, CgroupError> {
-        let path = folder.join(name);
+    /// Fails if the cgroup cannot be created, or is not a v2 cgroup.
+    pub fn below(dir: &Path, name: &str) -> Result<Self, CgroupError> {
+        let path = dir.join(name);
         let error = |what, source| CgroupError { what, path: path.clone(), source };
         match fs::create_dir(&path) {
             Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(error("make the cgroup", source));
+                return Err(error("create the cgroup", source));
             }
             _ => {}
         }
         if let Err(source) = fs::metadata(path.join("cgroup.procs")) {
-            return Err(error("use as a cgroup", source));
+            return Err(error("access the cgroup", source));
         }
         Ok(Self(path))
     }
 
-    /// Its folder.
+    /// The cgroup's directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
     }
 
-    /// What a process writes to, to enter.
+    /// Opens `cgroup.procs`, to which a process writes in order to join the cgroup.
     pub(crate) fn procs(&self) -> Result<File, CgroupError> {
         let path = self.0.join("cgroup.procs");
-        File::options().write(true).open(&path).map_err(|source| CgroupError { what: "enter", path, source })
+        File::options().write(true).open(&path).map_err(|source| CgroupError { what: "open", path, source })
     }
 
-    /// The processes in it and below it. One that cannot be read holds none.
+    /// The PIDs in the cgroup and its descendants. An unreadable cgroup is treated as empty.
     #[must_use]
     pub fn pids(&self) -> Vec<i32> {
         let mut found: Vec<i32> = fs::read_to_string(self.0.join("cgroup.procs"))
@@ -78,15 +78,15 @@ impl Cgroup {
             .lines()
             .filter_map(|line| line.parse().ok())
             .collect();
-        for below in fs::read_dir(&self.0).into_iter().flatten().flatten() {
-            if below.file_type().is_ok_and(|kind| kind.is_dir()) {
-                found.extend(Self(below.path()).pids());
+        for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                found.extend(Self(entry.path()).pids());
             }
         }
         found
     }
 
-    /// Whether nobody is in it.
+    /// Whether the cgroup contains no processes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match fs::read_to_string(self.0.join("cgroup.events")) {
@@ -95,13 +95,13 @@ impl Cgroup {
         }
     }
 
-    /// Kills all in it, and waits until nobody is left; whether that is so.
-    pub async fn kill(&self, at_most: Duration) -> bool {
+    /// Kills every process in the cgroup and waits until it is empty. Returns `false` on timeout.
+    pub async fn kill(&self, timeout: Duration) -> bool {
         let all_at_once = fs::write(self.0.join("cgroup.kill"), "1").is_ok();
-        let until = tokio::time::Instant::now() + at_most;
+        let until = tokio::time::Instant::now() + timeout;
         while !self.is_empty() {
             if !all_at_once {
-                // A kernel before 5.14 has no such file. Whoever forks meanwhile is met the next time.
+                // Kernels before 5.14 lack `cgroup.kill`. A process forked meanwhile is killed in the next iteration.
                 for pid in self.pids().into_iter().filter_map(rustix::process::Pid::from_raw) {
                     let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
                 }
@@ -114,10 +114,10 @@ impl Cgroup {
         true
     }
 
-    /// Removes it, if nobody is in it.
+    /// Removes the cgroup, which must be empty.
     ///
     /// # Errors
-    /// If somebody is.
+    /// Fails if the cgroup still contains processes.
     pub fn remove(&self) -> Result<(), CgroupError> {
         match fs::remove_dir(&self.0) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {

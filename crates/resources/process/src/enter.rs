@@ -1,9 +1,9 @@
-//! The steps of a child between fork and exec: it enters its cgroup, leaves its number in its record, and
-//! gives up its parent's protection when memory runs out.
+//! The steps that a child takes between fork and exec: it joins its cgroup, writes its PID file, and drops the
+//! OOM killer protection inherited from its parent.
 //!
-//! The parent could do all of it too. But by then the child may have forked, and that grandchild would be
-//! outside the cgroup for ever; and a parent that is killed in between would leave a run without a record.
-#![allow(unsafe_code, reason = "what has to happen between fork and exec")]
+//! Doing this in the parent would be racy. The child could already have forked, and the grandchild would stay outside
+//! the cgroup permanently. If the parent were killed in between, the child would run without a PID file.
+#![allow(unsafe_code, reason = "`pre_exec` runs code between fork and exec")]
 
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
@@ -11,45 +11,44 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-/// Has the program enter the cgroup whose `cgroup.procs` is given.
+/// Makes the child join the cgroup whose `cgroup.procs` file is given.
 pub(crate) fn enter(command: &mut Command, procs: File) {
     let enter = move || {
-        // "0" is whoever writes it.
+        // "0" means the writing process.
         rustix::io::write(procs.as_fd(), b"0").map(drop).map_err(Into::into)
     };
-    // SAFETY: after fork in a program with threads only async-signal-safe functions may be called. The
-    // closure makes one system call with a file that was opened before, and allocates nothing; an error
-    // is a number.
+    // SAFETY: after fork in a multithreaded program, only async-signal-safe functions may be called. The closure
+    // makes one system call on a file that is already open, and does not allocate; an error is a plain errno.
     unsafe { command.pre_exec(enter) };
 }
 
-/// Has the program write its number into this file.
+/// Makes the child write its PID to `file`.
 pub(crate) fn record(command: &mut Command, file: File) {
     let record = move || {
         let (mut text, mut rest) =
             ([b'0'; 10], rustix::process::getpid().as_raw_nonzero().get().unsigned_abs());
         for digit in text.iter_mut().rev() {
-            // Below ten, so it fits.
+            // The remainder is less than 10, so the conversion cannot fail.
             *digit = b'0' + u8::try_from(rest % 10).unwrap_or_default();
             rest /= 10;
         }
         rustix::io::write(file.as_fd(), &text).map(drop).map_err(Into::into)
     };
-    // SAFETY: as above. A system call for the number, one to write it to a file that was opened before; the
-    // text is on the stack.
+    // SAFETY: the closure is async-signal-safe. It makes one system call to get the PID and one to write it to a
+    // file that is already open. The buffer is on the stack.
     unsafe { command.pre_exec(record) };
 }
 
-/// Has the kernel end the program like any other when memory runs out.
+/// Resets the child's `oom_score_adj`, so that the OOM killer treats it like any other process.
 pub(crate) fn unprotect(command: &mut Command) {
     let unprotect = || {
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
-        // Another user may not. The parent does it then, a moment later.
+        // This fails if the child runs as another user. In that case the parent resets the value just after the spawn.
         if let Ok(own) = rustix::fs::open(c"/proc/self/oom_score_adj", flags, Mode::empty()) {
             let _ = rustix::io::write(own, b"0");
         }
         Ok(())
     };
-    // SAFETY: as above. Three system calls; the path is a constant.
+    // SAFETY: the closure is async-signal-safe. It makes three system calls, and the path is a constant.
     unsafe { command.pre_exec(unprotect) };
 }

@@ -1,4 +1,4 @@
-//! A program to be run.
+//! The description of a program to run, and the handle of the resulting child process.
 
 use crate::cgroup::{Cgroup, CgroupError};
 use crate::enter::{enter, record, unprotect};
@@ -17,52 +17,52 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use tokio::process::{Child, Command};
 
-/// How much is kept of a standard error that is kept apart: a screenful.
+/// The number of bytes of standard error that are kept if it is captured separately: about one screen.
 const ERRORS_MAX: usize = 4 << 10;
 
-/// Who a program runs as.
+/// The user and group that a program runs as.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
-    /// The user's number.
+    /// The user ID.
     pub uid: u32,
-    /// The number of the user's group.
+    /// The ID of the user's primary group.
     pub gid: u32,
 }
 
-/// A program to be run. It gets no shell, and no environment but this.
+/// A program to run. It is executed without a shell and inherits no environment variables.
 #[derive(Debug, Clone)]
 pub struct Job {
-    /// Which, by its absolute path.
+    /// The absolute path of the executable.
     pub program: PathBuf,
-    /// Its arguments, as they are.
+    /// The arguments, passed verbatim.
     pub args: Vec<OsString>,
-    /// Its environment, all of it.
+    /// The complete environment.
     pub environment: Vec<(OsString, OsString)>,
-    /// Where it runs; `/` if nothing is said.
+    /// The working directory. Defaults to `/`.
     pub folder: Option<PathBuf>,
-    /// Who it runs as; as this program if nothing is said.
+    /// The user to run as. Defaults to the user of this process.
     pub user: Option<User>,
-    /// What holds it together.
+    /// The cgroup to run in.
     pub cgroup: Option<Cgroup>,
-    /// How much of its output is kept, in bytes.
+    /// The maximum amount of output to keep, in bytes.
     pub output_max: usize,
-    /// What it reads from its standard input, up to 64 KiB; nothing, if nothing is said.
+    /// The data for standard input, at most 64 KiB. Defaults to `/dev/null`.
     pub input: Option<Vec<u8>>,
-    /// A file that it prints to, at its end; made, if it is not there. Then nothing is kept, and the
-    /// program does not notice when this one ends: a pipe would be closed, and it would die of that.
+    /// A file to append the output to; created if missing. If set, no output is captured, and the child survives
+    /// the exit of this process. A pipe would be closed at that point, and the child would die of `SIGPIPE`.
     pub output_file: Option<PathBuf>,
-    /// Whether what it prints to its standard error is kept apart, for one whose output is read by a
-    /// program. Otherwise both are kept together as they are read. They come through two pipes, so what is
-    /// printed to one and soon after to the other may change places; each by itself keeps its order.
+    /// Whether standard error is captured separately, for output that will be parsed. Otherwise both streams are
+    /// merged in the order in which they are read. They use two pipes, so writes to different streams in quick
+    /// succession may be reordered; the order within each stream is preserved.
     pub errors_apart: bool,
-    /// A file that says which process it is while it runs: so a later life of this program finds a run
-    /// that its own end left behind, and ends it before it begins one with the same record. Only of those
+    /// A file that holds the child's PID while it runs. If this process dies, its next incarnation uses the file to
+    /// find the orphaned run, and kills it before starting another run with the same PID file. Applies only to jobs
     /// that [`run`](crate::run()) waits for.
     pub record: Option<PathBuf>,
 }
 
 impl Job {
-    /// This program, without arguments and environment.
+    /// Creates a job with no arguments and an empty environment.
     #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
         Self {
@@ -80,46 +80,46 @@ impl Job {
         }
     }
 
-    /// With one more argument.
+    /// Appends an argument.
     #[must_use]
     pub fn arg(mut self, arg: impl Into<OsString>) -> Self {
         self.args.push(arg.into());
         self
     }
 
-    /// With one more variable.
+    /// Adds an environment variable.
     #[must_use]
     pub fn env(mut self, name: impl Into<OsString>, value: impl Into<OsString>) -> Self {
         self.environment.push((name.into(), value.into()));
         self
     }
 
-    /// Starts it, without holding up this thread: a program on a dead disk is not started, and this waits
-    /// as long as somebody waits for it. It goes on if what is returned is dropped; if this future is
-    /// dropped, it is ended.
+    /// Starts the program without blocking this thread. If the executable is on an unresponsive disk, the future stays
+    /// pending for as long as the caller waits. Dropping the returned handle leaves the child running; dropping the
+    /// future kills it.
     ///
     /// # Errors
-    /// If there is no such program, it may not be run, or its cgroup cannot be entered.
+    /// Fails if the program does not exist or cannot be executed, or if it cannot join its cgroup.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     pub async fn start(self) -> Result<Started, SpawnError> {
         start::start(self).await
     }
 
-    /// A pipe that holds the whole input. Nobody has to wait until it is read.
+    /// Returns a pipe that already holds the whole input, so that no writer has to wait for the child to read it.
     fn stdin(&self) -> std::io::Result<Stdio> {
         const PIPE: usize = 64 << 10;
         let Some(input) = &self.input else { return Ok(Stdio::null()) };
         if input.len() > PIPE {
-            return Err(std::io::Error::other("its input is longer than 64 KiB"));
+            return Err(std::io::Error::other("the data for standard input exceeds 64 KiB"));
         }
         let (reader, mut writer) = std::io::pipe()?;
         writer.write_all(input)?;
         Ok(reader.into())
     }
 
-    /// Starts it on this thread, which waits until it runs: for ever, if its disk is dead.
+    /// Starts the program and blocks until it has been executed: indefinitely if its disk is unresponsive.
     pub(crate) fn spawn(&self) -> Result<Started, SpawnError> {
         let failed = |source| SpawnError::Run { program: self.program.clone(), source };
         let mut command = std::process::Command::new(&self.program);
@@ -128,12 +128,12 @@ impl Job {
         command.stdin(self.stdin().map_err(failed)?).stdout(Stdio::piped()).stderr(Stdio::piped());
         if let Some(path) = &self.output_file {
             let refused = |source| SpawnError::OutputFile { path: path.clone(), source };
-            // At its end, also after somebody has cut the file: so it can be cut while it is written.
+            // Append mode allows the file to be truncated while the child is writing to it.
             let file = File::options().create(true).append(true).mode(0o640).open(path).map_err(refused)?;
             command.stdout(file.try_clone().map_err(refused)?).stderr(file);
         }
         if let Some(user) = &self.user {
-            // The standard library drops all further groups before it changes the user, as root does.
+            // When running as root, the standard library drops supplementary groups before it changes the user.
             command.gid(user.gid).uid(user.uid);
         }
         if let Some(path) = &self.record {
@@ -153,9 +153,9 @@ impl Job {
         }
         let mut child = Command::from(command).spawn().map_err(failed)?;
         let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-        let pid = pid.ok_or_else(|| failed(std::io::Error::other("it has no number")))?;
+        let pid = pid.ok_or_else(|| failed(std::io::Error::other("the child process has no PID")))?;
         if is_protected && self.user.is_some() {
-            // It may have ended.
+            // This fails if the child has already exited.
             let _ = std::fs::write(format!("/proc/{}/oom_score_adj", pid.as_raw_nonzero()), "0");
         }
         let output = Output::keeping(self.output_max);
@@ -171,29 +171,29 @@ impl Job {
     }
 }
 
-/// Whether the kernel ends others before this program when memory runs out. What it starts would inherit
-/// that, and the kernel would end the administrator's login before a service that takes all memory.
+/// Whether this process is protected from the OOM killer. Children would inherit the protection, and the kernel would
+/// then kill the administrator's login session instead of a service that exhausts memory.
 fn is_protected() -> bool {
     let own = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
     own.trim().parse().is_ok_and(|score: i32| score < 0)
 }
 
-/// A text that does not name its interpreter is none for the kernel. But where something is to happen
-/// between fork and exec, it is the C library that starts the program, and it has a shell read such a text.
+/// Fails with `ENOEXEC` for a text file without a `#!` line, as the kernel does. With a `pre_exec` hook the program is
+/// started through the C library's `execvp`, which would otherwise pass such a file to a shell.
 fn refuse_script_without_interpreter(program: &Path) -> std::io::Result<()> {
-    let mut begin = [0; 128];
-    let count = File::open(program)?.read(&mut begin)?;
-    let begin = &begin[..count];
-    if begin.starts_with(b"#!") || begin.contains(&0) {
+    let mut header = [0; 128];
+    let count = File::open(program)?.read(&mut header)?;
+    let header = &header[..count];
+    if header.starts_with(b"#!") || header.contains(&0) {
         return Ok(());
     }
     Err(rustix::io::Errno::NOEXEC.into())
 }
 
-/// Why a program was not started.
+/// The reason why a program could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
-    /// The operating system refused.
+    /// The operating system returned an error.
     #[error("cannot run {}: {source}", program.display())]
     Run {
         /// Path of the program.
@@ -202,36 +202,36 @@ pub enum SpawnError {
         #[source]
         source: std::io::Error,
     },
-    /// What it is to print to cannot be opened.
-    #[error("cannot open {} for what it prints: {source}", path.display())]
+    /// The output file cannot be opened.
+    #[error("cannot open the output file {}: {source}", path.display())]
     OutputFile {
-        /// Path of the folder or file.
+        /// Path of the output file.
         path: PathBuf,
         /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// The file that is to say which process it is cannot be written.
-    #[error("cannot write {}, by which what runs is found again: {source}", path.display())]
+    /// The PID file cannot be written.
+    #[error("cannot write the PID file {}: {source}", path.display())]
     Record {
-        /// Path of the folder or file.
+        /// Path of the PID file.
         path: PathBuf,
         /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// A run that an earlier life of this program left behind was killed, and does not end.
-    #[error("process {pid}, which an earlier resource monitor left running, was killed and does not end")]
+    /// A run orphaned by a previous incarnation of this process was killed but has not exited.
+    #[error("process {pid}, left running by a previous resource monitor, was killed but has not exited")]
     FormerRuns {
-        /// Its number.
+        /// The PID of the remaining process.
         pid: i32,
     },
-    /// What should hold it together is not there.
+    /// The job's cgroup cannot be joined.
     #[error(transparent)]
     Cgroup(#[from] CgroupError),
 }
 
-/// A program that was started.
+/// The handle of a started child process.
 #[derive(Debug)]
 pub struct Started {
     child: Child,
@@ -242,68 +242,68 @@ pub struct Started {
 }
 
 impl Started {
-    /// Its number, which is that of its process group too.
+    /// The child's PID, which is also its process group ID.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.pid
     }
 
-    /// What it has printed so far.
+    /// The output captured so far.
     #[must_use]
     pub fn output(&self) -> &Output {
         &self.output
     }
 
-    /// What it has printed to its standard error so far, or all of it if that is not kept apart.
+    /// The standard error captured so far, or the merged output if the streams are not captured separately.
     #[must_use]
     pub fn errors(&self) -> &Output {
         &self.errors
     }
 
-    /// Something that notices its end and outlives this; nothing, if it has ended.
+    /// Returns a watcher for the child's exit that can outlive this handle, or `None` if the child has exited.
     #[must_use]
     pub fn watched(&self) -> Option<Watched> {
         Watched::open(self.pid)
     }
 
-    /// Waits for its end, not for that of its children.
+    /// Waits for the child to exit. Does not wait for its descendants.
     ///
     /// # Errors
-    /// If the operating system does not say.
+    /// Fails if the operating system cannot report the exit status.
     pub async fn ended(&mut self) -> std::io::Result<ExitStatus> {
         self.child.wait().await
     }
 
-    /// Signals its whole process group. That it has none any more is no failure.
+    /// Signals the child's process group. It is not an error if the group no longer exists.
     pub fn signal(&self, signal: Signal) {
-        // Its number is its own until it has been waited for.
+        // The PID cannot be reused until the child has been reaped.
         if self.child.id().is_some() {
             let _ = kill_process_group(self.pid, signal);
         }
     }
 
-    /// Kills it, its process group and all that descends from it, unless it has ended.
+    /// Kills the child, its process group and all its descendants, unless it has already exited.
     pub(crate) fn kill_whole(&self) {
-        // Its number is its own until it has been waited for.
+        // The PID cannot be reused until the child has been reaped.
         if let Some(leader) =
             self.child.id().and_then(|_| Identity::from_pid(self.pid.as_raw_nonzero().get()))
         {
             tree::kill(leader);
         }
-        // It may have ended, and not have been waited for, with others of its group left.
+        // The child may be a zombie while other members of its process group are still running.
         self.signal(Signal::KILL);
     }
 
-    /// Waits until all that could print has closed its output, but no longer than this.
-    pub(crate) async fn drained(&mut self, at_most: std::time::Duration) {
+    /// Waits until all writers have closed the output pipes, or until `timeout` has elapsed.
+    pub(crate) async fn drained(&mut self, timeout: std::time::Duration) {
         let all = async { while self.readers.join_next().await.is_some() {} };
-        let _ = tokio::time::timeout(at_most, all).await;
+        let _ = tokio::time::timeout(timeout, all).await;
     }
 }
 
 impl Drop for Started {
     fn drop(&mut self) {
-        // Children may go on printing; they are read to their end.
+        // Descendants may still write output, so keep reading until end of file.
         self.readers.detach_all();
     }
 }

@@ -1,22 +1,21 @@
-//! Programs that a node runs for others, and can end whole.
+//! Runs programs on behalf of resources, and kills them together with their descendants.
 //!
-//! An agent forks, a service daemonises, a script leaves children behind. Whatever it is, it must be
-//! possible to say "all of it" and to know when nothing is left:
+//! Agents fork, services daemonise, and scripts leave children behind. In every case it must be possible to address
+//! all of these processes and to determine when none is left:
 //!
-//! * [`Job`] is a program to be run: its arguments as they are, no shell, only the environment that is
-//!   given, standard input from nowhere, a process group of its own, and a cgroup where there is one.
-//! * [`run()`] runs one that is to end by itself, under a deadline. Whoever drops the future ends it, and a
-//!   later life of this program ends one that was left behind, if it had a [record](Job::record).
-//!   Neither that nor a start holds up the thread that asks, also where the program lies on a dead disk.
-//! * [`Started`] is one that is to stay; [`Watched`] is any process, also one that a former life of this
-//!   program started: its end is noticed by the kernel's word, without polling.
-//! * [`Cgroup`] holds all that a resource started, also what left its process group.
-//! * [`Mark`] finds processes by what they inherited, where there are no cgroups.
-//! * What a program prints is kept up to a bound and read to its end, so that nobody waits for a full
-//!   pipe or dies of a closed one while this program lives. One that is to outlive this program prints
-//!   to a file instead.
+//! * [`Job`] describes a program to run: verbatim arguments, no shell, only the given environment, standard input
+//!   from `/dev/null` by default, its own process group, and a cgroup if one is available.
+//! * [`run()`] runs a program to completion, with a timeout. Dropping the future kills the program. If the job has a
+//!   [PID file](Job::pid_file), the next incarnation of this process kills an orphaned run. Neither running nor
+//!   starting a program blocks the calling thread, even if the executable is on an unresponsive disk.
+//! * [`ChildProcess`] is the handle of a long-running program. [`WatchedProcess`] refers to any process, including one
+//!   started by a previous incarnation; the kernel reports its exit through a pidfd, without polling.
+//! * [`Cgroup`] contains every process that a resource started, including those that left the process group.
+//! * [`EnvironmentMarker`] finds processes by inherited environment variables where cgroups are unavailable.
+//! * Output is kept up to a limit and read until end of file, so no child blocks on a full pipe or dies of a closed
+//!   one while this process runs. A program that must outlive this process writes to a file instead.
 //!
-//! Deliberately absent: restarting, which is policy, and any idea of what runs.
+//! Out of scope: restart policy, and any knowledge of what the programs do.
 
 mod cgroup;
 mod enter;

@@ -1,15 +1,14 @@
-//! Finds the processes that a resource started, by a mark in their environment.
+//! Finds the processes that a resource started, using a marker in their environment.
 //!
-//! Where there are no cgroups of version 2, a program that leaves its process group (`setsid`, a daemon
-//! that forks twice) would be lost. What it cannot leave behind by accident is its environment: the
-//! kernel shows the one that a process was started with, and children inherit it. So whatever is started
-//! for a resource carries variables that name it.
+//! Without cgroup v2, a program that leaves its process group (`setsid`, a double fork) could not be tracked. It cannot
+//! lose its environment by accident, however: the kernel exposes the environment that a process was started with, and
+//! children inherit it. Every process started for a resource therefore has variables that identify the resource.
 //!
-//! Only processes of this program's own pid namespace are meant: a machine that holds hosts of its own
-//! sees their processes too, and the names of their resources may be the same.
+//! Only processes in this process's PID namespace match. A machine that hosts containers also sees their processes,
+//! and their resources may have the same names.
 //!
-//! Deliberately not a fence: a program that clears its environment on purpose is not found. Only a
-//! cgroup holds those.
+//! This is not a containment mechanism: a program that deliberately clears its environment is not found. Only a cgroup
+//! can track such a program.
 
 use crate::watched::Identity;
 use rustix::process::Signal;
@@ -17,44 +16,44 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 
-/// Variables that, together, nobody has but what was started for one purpose.
+/// A set of environment variables that together identify the processes started for one purpose.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mark(Vec<(OsString, OsString)>);
 
 impl Mark {
-    /// These variables. Without any, nobody is marked.
+    /// Creates a marker from `variables`. An empty marker matches no process.
     #[must_use]
     pub fn new(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
         Self(variables.into_iter().collect())
     }
 
-    /// The variables, for the environment of what is started.
+    /// The variables to add to the environment of started programs.
     #[must_use]
     pub fn variables(&self) -> &[(OsString, OsString)] {
         &self.0
     }
 
-    /// All running processes that carry it. Reads a file of each process of the machine: some
-    /// milliseconds, so not for looks that are taken often.
+    /// Returns all running processes that have the marker. Reads one file for every process on the machine, which takes
+    /// several milliseconds, so it is unsuitable for frequent checks.
     #[must_use]
     pub fn find(&self) -> Vec<Identity> {
-        let here = fs::read_link("/proc/self/ns/pid").ok();
+        let own_namespace = fs::read_link("/proc/self/ns/pid").ok();
         let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
         pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-            // Of a process that is about to end, the environment is empty.
+            // The environment of an exiting process reads as empty.
             .filter(|pid: &i32| {
                 fs::read(format!("/proc/{pid}/environ")).is_ok_and(|found| self.is_in(&found))
             })
-            .filter(|pid| fs::read_link(format!("/proc/{pid}/ns/pid")).ok() == here)
+            .filter(|pid| fs::read_link(format!("/proc/{pid}/ns/pid")).ok() == own_namespace)
             .filter_map(Identity::from_pid)
             .collect()
     }
 
-    /// Signals all that carry it, and surely nobody else; how many there were.
+    /// Signals all processes that have the marker, and returns their number. Safe against PID reuse.
     pub fn signal(&self, signal: Signal) -> usize {
         let found = self.find();
         for identity in &found {
-            // Whoever has ended meanwhile needs no signal.
+            // A process that has exited in the meantime needs no signal.
             let _ = identity.signal(signal);
         }
         found.len()

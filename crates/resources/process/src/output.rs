@@ -1,10 +1,10 @@
-//! The output of a program.
+//! Bounded capture of a program's output.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// The end of what was printed so far; shared with those that read it from the program.
+/// The tail of the output captured so far. Clones share the buffer with the tasks that read from the program.
 #[derive(Debug, Clone)]
 pub struct Output(Arc<Mutex<Kept>>);
 
@@ -16,48 +16,48 @@ struct Kept {
 }
 
 impl Output {
-    /// Keeps the last so many bytes.
+    /// Creates a buffer that keeps the last `at_most` bytes.
     #[must_use]
     pub fn keeping(at_most: usize) -> Self {
         Self(Arc::new(Mutex::new(Kept { bytes: VecDeque::new(), at_most, dropped: 0 })))
     }
 
-    /// The end of it as text. What is not UTF-8 is replaced; that something is missing is said.
+    /// Returns the tail as text. Invalid UTF-8 is replaced, and a first line reports any discarded bytes.
     #[must_use]
     pub fn text(&self) -> String {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (first, second) = kept.bytes.as_slices();
+        let tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (first, second) = tail.bytes.as_slices();
         let text = String::from_utf8_lossy(&[first, second].concat()).into_owned();
-        match kept.dropped {
+        match tail.dropped {
             0 => text,
-            dropped => format!("[{dropped} bytes before this]\n{text}"),
+            dropped => format!("[{dropped} earlier bytes omitted]\n{text}"),
         }
     }
 
-    /// All that is still kept, byte by byte.
+    /// Returns the raw bytes in the buffer.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).bytes.iter().copied().collect()
     }
 
-    /// Whether what was printed is more than what is kept.
+    /// Whether any output was discarded because it exceeded the limit.
     #[must_use]
     pub fn overflowed(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).dropped > 0
     }
 
     fn take(&self, new: &[u8]) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.bytes.extend(new);
-        let surplus = kept.bytes.len().saturating_sub(kept.at_most);
-        kept.bytes.drain(..surplus);
-        kept.dropped += u64::try_from(surplus).unwrap_or(u64::MAX);
+        let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        tail.bytes.extend(new);
+        let surplus = tail.bytes.len().saturating_sub(tail.at_most);
+        tail.bytes.drain(..surplus);
+        tail.dropped += u64::try_from(surplus).unwrap_or(u64::MAX);
     }
 
-    /// Reads to the end, which may come long after the program's: its children have the other end too,
-    /// and would die of writing to one that is closed.
+    /// Reads until end of file, which may be long after the program exits: its children inherit the write end, and
+    /// would die of `SIGPIPE` if the pipe were closed.
     pub(crate) async fn read(self, mut from: impl AsyncRead + Unpin) {
-        // A flood is read as fast as it comes, and takes no more memory than a trickle.
+        // Output is read as fast as it arrives; memory use does not depend on its volume.
         let mut buffer = [0; 4096];
         while let Ok(count @ 1..) = from.read(&mut buffer).await {
             self.take(&buffer[..count]);
@@ -75,7 +75,7 @@ mod tests {
         output.take(b"ab");
         assert_eq!(output.text(), "ab");
         output.take(b"cdef\xff");
-        assert_eq!(output.text(), "[3 bytes before this]\ndef\u{fffd}");
+        assert_eq!(output.text(), "[3 earlier bytes omitted]\ndef\u{fffd}");
         assert!(output.overflowed());
     }
 }

@@ -1,4 +1,4 @@
-//! The file of the running program, which a package may have replaced.
+//! The executable of the running process, which a package upgrade may have replaced.
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 
 const RUNNING: &str = "/proc/self/exe";
 
-/// The path at which this program was started. After an upgrade it leads to the new version.
+/// The path from which this process was started. After an upgrade it refers to the new version.
 #[must_use]
 pub fn installed_program() -> PathBuf {
-    let shown = std::env::current_exe().unwrap_or_else(|_| RUNNING.into());
-    let bytes = shown.as_os_str().as_bytes();
+    let path = std::env::current_exe().unwrap_or_else(|_| RUNNING.into());
+    let bytes = path.as_os_str().as_bytes();
     std::ffi::OsStr::from_bytes(bytes.strip_suffix(b" (deleted)").unwrap_or(bytes)).into()
 }
 
-/// Whether another file than the running one is at [`installed_program`].
+/// Whether the file at [`installed_program`] differs from the running executable.
 #[must_use]
 pub fn is_program_replaced() -> bool {
     let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));

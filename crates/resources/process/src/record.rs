@@ -1,8 +1,7 @@
-//! A record of a run's process, in a file: for whoever comes after a program that was killed during a run.
+//! The PID file of a run, which lets the next incarnation find the run if this process is killed during it.
 //!
-//! The run writes its own number before it becomes the program, so there is no moment at which it runs
-//! without one. The number alone would be that of somebody else one day, so the run also has the file's
-//! path in its environment: who carries it and has that number is meant, and nobody else.
+//! The child writes its own PID before exec, so the program never runs without a PID file. Because PIDs are reused, the
+//! child also has the file's path in its environment. A process matches only if it has both the PID and that variable.
 
 use crate::tree;
 use crate::watched::Identity;
@@ -12,20 +11,20 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The file of a run.
+/// The path of a run's PID file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Record<'p>(pub(crate) &'p Path);
 
 impl Record<'_> {
-    /// What a run finds the path of its record in.
+    /// The environment variable that holds the path of the PID file.
     pub(crate) const VARIABLE: &'static str = "STEADFAST_RUN";
 
-    /// Ends the run that the file names, whole, and waits until nobody of it is left. The error is the
-    /// number of one that is left after that time.
-    pub(crate) async fn end_former(self, at_most: Duration) -> Result<(), i32> {
-        let Some(former) = self.named() else { return Ok(()) };
-        let until = Instant::now() + at_most;
-        let killed = tree::kill(former);
+    /// Kills the process tree that the file refers to, and waits until all of it has exited. The error is the PID of a
+    /// process that still exists after `timeout`.
+    pub(crate) async fn end_former(self, timeout: Duration) -> Result<(), i32> {
+        let Some(orphan) = self.named() else { return Ok(()) };
+        let until = Instant::now() + timeout;
+        let killed = tree::kill(orphan);
         for identity in killed {
             while Identity::from_pid(identity.pid) == Some(identity) {
                 if Instant::now() >= until {
@@ -38,9 +37,9 @@ impl Record<'_> {
         Ok(())
     }
 
-    /// Nobody is named any more.
+    /// Removes the PID file.
     pub(crate) fn remove(self) {
-        // Where it stays, it names one that has ended.
+        // A leftover file is harmless: it refers to a process that has exited.
         let _ = fs::remove_file(self.0);
     }
 
@@ -48,8 +47,8 @@ impl Record<'_> {
         let identity = Identity::from_pid(fs::read_to_string(self.0).ok()?.trim().parse().ok()?)?;
         let environment = fs::read(format!("/proc/{}/environ", identity.pid)).ok()?;
         let variable = [Self::VARIABLE.as_bytes(), b"=", self.0.as_os_str().as_bytes()].concat();
-        let carries = environment.split(|byte| *byte == 0).any(|found| found == variable);
-        // Once more who it is: the environment was that of this very process.
-        (carries && Identity::from_pid(identity.pid) == Some(identity)).then_some(identity)
+        let has_variable = environment.split(|byte| *byte == 0).any(|found| found == variable);
+        // Check the identity again, to ensure that the environment was read from the same process.
+        (has_variable && Identity::from_pid(identity.pid) == Some(identity)).then_some(identity)
     }
 }

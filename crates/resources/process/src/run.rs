@@ -1,4 +1,4 @@
-//! A program that is to end by itself, under a deadline.
+//! Runs a program to completion, with a timeout.
 
 use crate::job::{Job, SpawnError, Started};
 use crate::record::Record;
@@ -6,41 +6,41 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The way in which a program ended.
+/// How a program terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RunEnd {
-    /// By itself, with this code.
+    /// The program exited with this code.
     Exited(i32),
-    /// By this signal.
+    /// The program was killed by this signal.
     Signalled(i32),
-    /// It took longer than it had, and was killed with its process group and all that descends from it.
+    /// The program exceeded its timeout, and was killed with its process group and all its descendants.
     TimedOut,
 }
 
-/// A program that has ended.
+/// The result of a completed run.
 #[derive(Debug, Clone)]
 pub struct Ended {
-    /// The way in which it ended.
+    /// How the program terminated.
     pub how: RunEnd,
-    /// The end of what it printed.
+    /// The tail of the output.
     pub output: String,
-    /// Whether it printed more than that.
+    /// Whether earlier output was discarded.
     pub overflowed: bool,
-    /// The end of what it printed to its standard error; the same again if that is not kept apart.
+    /// The tail of standard error. Equal to `output` if the streams are not captured separately.
     pub errors: String,
 }
 
-/// After a program's end, what is still in its pipes is read for so long. Only children that it left
-/// behind make anybody wait for it.
+/// How long the pipes are still read after the program has exited. The full time elapses only if the program left
+/// children behind that hold a pipe open.
 const DRAIN: Duration = Duration::from_millis(20);
 
-/// Runs a program until its end or its deadline. Whoever drops the future has it killed, with its process
-/// group and all that descends from it.
+/// Runs a program until it exits or `deadline` has elapsed. Dropping the future kills the program, its process group
+/// and all its descendants.
 ///
-/// If it has a [record](Job::record), a run that the record names is ended first.
+/// If the job has a [PID file](Job::pid_file), an orphaned run that the file refers to is killed first.
 ///
 /// # Errors
-/// If it cannot be started.
+/// Fails if the program cannot be started.
 pub async fn run(job: &Job, deadline: Duration) -> Result<Ended, SpawnError> {
     let record = job.record.as_deref().map(Record);
     if let Some(record) = record {
@@ -62,7 +62,7 @@ pub async fn run(job: &Job, deadline: Duration) -> Result<Ended, SpawnError> {
         }
         Err(_) => {
             running.0.kill_whole();
-            // It cannot refuse; one in an uninterruptible system call ends some time later.
+            // SIGKILL cannot be ignored, but a process in an uninterruptible system call exits only later.
             let _ = tokio::time::timeout(DRAIN, running.0.ended()).await;
             RunEnd::TimedOut
         }
@@ -72,12 +72,13 @@ pub async fn run(job: &Job, deadline: Duration) -> Result<Ended, SpawnError> {
     Ok(Ended { how, output: output.text(), overflowed: output.overflowed(), errors: errors.text() })
 }
 
-/// It is late like any other: most often because what its file lies on does not answer, which the output says.
+/// Reports a start that did not complete as a timeout. The output names the usual cause, unresponsive storage.
 fn never_ran(job: &Job, deadline: Duration) -> Ended {
-    let places = job.folder.as_ref().map_or_else(String::new, |folder| format!(", or {},", folder.display()));
-    let (program, ms) = (job.program.display(), deadline.as_millis());
+    let or_dir = job.folder.as_ref().map_or_else(String::new, |dir| format!(" or {}", dir.display()));
+    let (program, seconds) = (job.program.display(), deadline.as_secs_f64());
     let output = format!(
-        "{program} was not running after {ms} ms; perhaps what its file{places} lies on does not answer"
+        "{program} did not start within {seconds:.1} s; the storage that holds the executable{or_dir} may be \
+         unresponsive"
     );
     Ended { how: RunEnd::TimedOut, output, overflowed: false, errors: String::new() }
 }

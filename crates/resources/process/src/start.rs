@@ -1,13 +1,11 @@
-//! Starting a program, beside the thread that asks for it.
+//! Starts a program without blocking the calling thread.
 //!
-//! Before a program runs, its file is read and its folder entered. Where these lie on a dead disk, or on a
-//! server that is gone, that takes for ever, and nothing ends it: neither a deadline nor a kill. So it
-//! happens on a thread of its own, and whoever waits may stop waiting; what comes up after all is ended
-//! at once.
+//! Starting a program reads its executable and enters its working directory. If either is on an unresponsive disk or
+//! file server, this hangs indefinitely and cannot be interrupted by a timeout or a signal. The spawn therefore runs on
+//! a separate thread, and the caller may stop waiting. A program that starts after that is killed immediately.
 //!
-//! One that hangs keeps its thread. A look every few seconds would soon have taken all of them, so whoever
-//! wants the same from the same places, after somebody gave up, waits for that one to come back, and needs
-//! no thread for it.
+//! A hung spawn keeps its thread, so a check repeated every few seconds would soon exhaust the thread pool. Once a
+//! spawn has been abandoned, later starts with the same paths wait for it to return and use no thread meanwhile.
 
 use crate::job::{Job, SpawnError, Started};
 use std::collections::BTreeMap;
@@ -16,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use tokio::sync::{oneshot, watch};
 
-/// Whatever of a job may lie on a dead disk.
+/// The paths of a job that may be on an unresponsive disk.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Places {
     program: PathBuf,
@@ -24,31 +22,31 @@ struct Places {
     output_file: Option<PathBuf>,
 }
 
-/// How many starts hang that nobody waits for any more.
+/// The number of abandoned spawns that have not returned yet, for each set of paths.
 static HANGING: LazyLock<watch::Sender<BTreeMap<Places, usize>>> = LazyLock::new(watch::Sender::default);
 
-/// Starts it. Whoever drops the future has it ended as soon as it runs.
+/// Starts the job. If the future is dropped, the program is killed as soon as it has started.
 pub(crate) async fn start(job: Job) -> Result<Started, SpawnError> {
-    let places = Places {
+    let paths = Places {
         program: job.program.clone(),
         folder: job.folder.clone(),
         output_file: job.output_file.clone(),
     };
-    // Its sender is never dropped.
-    let _ = HANGING.subscribe().wait_for(|hanging| !hanging.contains_key(&places)).await;
-    let attempt = Attempt(Arc::new(State { places, over: false.into(), given_up: false.into() }));
+    // This cannot fail, because the sender is never dropped.
+    let _ = HANGING.subscribe().wait_for(|hanging| !hanging.contains_key(&paths)).await;
+    let attempt = Attempt(Arc::new(State { places: paths, over: false.into(), given_up: false.into() }));
     let state = attempt.0.clone();
-    let (say, said) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let program = job.program.clone();
     tokio::task::spawn_blocking(move || {
         let started = job.spawn();
         state.is_over();
-        if let Err(Ok(started)) = say.send(started) {
+        if let Err(Ok(started)) = sender.send(started) {
             started.kill_whole();
         }
     });
-    let ended = || SpawnError::Run { program, source: std::io::Error::other("this program ends") };
-    said.await.unwrap_or_else(|_| Err(ended()))
+    let shutdown_error = || SpawnError::Run { program, source: std::io::Error::other("the runtime is shutting down") };
+    receiver.await.unwrap_or_else(|_| Err(shutdown_error()))
 }
 
 struct State {
@@ -58,34 +56,34 @@ struct State {
 }
 
 impl State {
-    /// It has come back. Changed, as the other one, only within the list's lock.
+    /// Records that the spawn has returned. Both flags are changed only under the lock of `HUNG_SPAWNS`.
     fn is_over(&self) {
         HANGING.send_if_modified(|hanging| {
             self.over.store(true, Ordering::Relaxed);
-            let given_up = self.given_up.load(Ordering::Relaxed);
-            if given_up && let Some(count) = hanging.get_mut(&self.places) {
+            let abandoned = self.given_up.load(Ordering::Relaxed);
+            if abandoned && let Some(count) = hanging.get_mut(&self.places) {
                 *count -= 1;
                 if *count == 0 {
                     hanging.remove(&self.places);
                 }
             }
-            given_up
+            abandoned
         });
     }
 }
 
-/// Whoever drops this before it is over has given up.
+/// Marks the spawn as abandoned if it is dropped before the spawn has returned.
 struct Attempt(Arc<State>);
 
 impl Drop for Attempt {
     fn drop(&mut self) {
         HANGING.send_if_modified(|hanging| {
-            let given_up = !self.0.over.load(Ordering::Relaxed);
-            self.0.given_up.store(given_up, Ordering::Relaxed);
-            if given_up {
+            let abandoned = !self.0.over.load(Ordering::Relaxed);
+            self.0.given_up.store(abandoned, Ordering::Relaxed);
+            if abandoned {
                 *hanging.entry(self.0.places.clone()).or_default() += 1;
             }
-            given_up
+            abandoned
         });
     }
 }

@@ -1,11 +1,11 @@
-//! Real programs, as badly behaved as they come.
+//! Tests with real programs, including badly behaved ones.
 
 mod dead_disk;
 
 use crate::{Cgroup, Identity, Job, RunEnd, Watched, run};
 use std::time::Duration;
 
-/// Generous: whatever a test waits for comes within it, or never.
+/// Long enough that an event which has not occurred by then never will.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn shell(script: &str) -> Job {
@@ -50,9 +50,9 @@ fn at_its_deadline_its_whole_process_group_ends_even_one_that_ignores_term() {
     let (how, output) = ran("trap '' TERM; sleep 1000 & echo $!; wait", Duration::from_millis(200));
     assert_eq!(how, RunEnd::TimedOut);
     let child: i32 = output.trim().parse().unwrap();
-    let gone = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + PATIENCE;
     while Identity::from_pid(child).is_some() {
-        assert!(std::time::Instant::now() < gone, "its child {child} goes on");
+        assert!(std::time::Instant::now() < deadline, "child process {child} is still running");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -69,7 +69,7 @@ fn a_program_has_no_part_in_the_protection_of_its_parent_when_memory_runs_out() 
     if std::fs::write("/proc/self/oom_score_adj", "-900").is_err() {
         return eprintln!("SKIPPED: it takes root to protect a process from the end of memory");
     }
-    // The parent may be a moment later than the program.
+    // The parent may reset the value shortly after the program has started.
     let script =
         "until grep -qx 0 /proc/self/oom_score_adj; do sleep 0.01; done; (cat /proc/self/oom_score_adj)";
     for user in [None, Some(crate::User { uid: 65534, gid: 65534 })] {
@@ -103,8 +103,8 @@ fn an_end_is_noticed_and_a_later_process_of_the_same_number_is_another() {
 
 #[test]
 fn a_cgroup_holds_what_leaves_its_process_group() {
-    let place = std::env::var_os("STEADFAST_TEST_CGROUP").map(std::path::PathBuf::from);
-    let Some(base) = place.or_else(Cgroup::writable_base) else {
+    let configured = std::env::var_os("STEADFAST_TEST_CGROUP").map(std::path::PathBuf::from);
+    let Some(base) = configured.or_else(Cgroup::writable_base) else {
         eprintln!("SKIPPED a_cgroup_holds_what_leaves_its_process_group: no writable cgroup of version 2");
         return;
     };
@@ -113,7 +113,7 @@ fn a_cgroup_holds_what_leaves_its_process_group() {
         let job = Job { cgroup: Some(cgroup.clone()), ..shell("setsid sleep 1000 & exit 0") };
         assert_eq!(run(&job, PATIENCE).await.unwrap().how, RunEnd::Exited(0));
         assert!(!cgroup.is_empty() && cgroup.pids().len() == 1);
-        assert!(cgroup.remove().is_err(), "somebody is in it");
+        assert!(cgroup.remove().is_err(), "the cgroup is not empty");
         assert!(cgroup.kill(PATIENCE).await);
         cgroup.remove().unwrap();
     });
@@ -130,8 +130,8 @@ fn errors_are_kept_apart_where_somebody_reads_the_output() {
 
 #[test]
 fn what_prints_to_a_file_appends_to_it_and_goes_on_after_it_was_cut() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("log");
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
     std::fs::write(&log, "before\n").unwrap();
     let script = "echo one; while [ -s \"$0\" ]; do sleep 0.01; done; echo two >&2";
     let job = Job { output_file: Some(log.clone()), ..shell(script).arg(&log) };
@@ -144,14 +144,14 @@ fn what_prints_to_a_file_appends_to_it_and_goes_on_after_it_was_cut() {
         assert!(tokio::time::timeout(PATIENCE, started.ended()).await.unwrap().unwrap().success());
     });
     assert_eq!(std::fs::read(&log).unwrap(), b"two\n");
-    let job = Job { output_file: Some(folder.path().to_owned()), ..shell("") };
+    let job = Job { output_file: Some(dir.path().to_owned()), ..shell("") };
     let error = with_runtime(job.start()).unwrap_err();
-    assert!(error.to_string().contains("for what it prints"), "{error}");
+    assert!(error.to_string().contains("cannot open the output file"), "{error}");
 }
 
-/// The numbers that a script wrote into this folder, one file each, as soon as there are so many.
-async fn numbers(folder: &std::path::Path, files: &[&str]) -> Vec<i32> {
-    let read = |name: &&str| std::fs::read_to_string(folder.join(name)).ok()?.trim().parse().ok();
+/// Waits until a script has written a PID to each of `files` in `dir`, and returns the PIDs.
+async fn numbers(dir: &std::path::Path, files: &[&str]) -> Vec<i32> {
+    let read = |name: &&str| std::fs::read_to_string(dir.join(name)).ok()?.trim().parse().ok();
     loop {
         let found: Vec<i32> = files.iter().filter_map(read).collect();
         if found.len() == files.len() {
@@ -167,25 +167,25 @@ async fn gone(pid: i32) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.unwrap_or_else(|_| panic!("{pid} goes on"));
+    tokio::time::timeout(PATIENCE, gone).await.unwrap_or_else(|_| panic!("process {pid} is still running"));
 }
 
-/// A daemon, as daemons are made; something that it waits for, in a session of its own; and a loop.
+/// A script that starts a double-forked daemon, then waits for a child that loops in a separate session.
 const RUN: &str = "setsid sh -c 'sleep 1000 & echo $! >daemon'\n\
                    setsid sh -c 'echo $$ >session; while :; do sleep 1000; done' &\n\
                    echo $$ >leader; wait";
 
 #[test]
 fn at_its_deadline_all_that_it_waits_for_ends_and_a_daemon_that_it_made_stays() {
-    let folder = tempfile::tempdir().unwrap();
-    let job = Job { folder: Some(folder.path().to_owned()), ..shell(RUN) };
+    let dir = tempfile::tempdir().unwrap();
+    let job = Job { folder: Some(dir.path().to_owned()), ..shell(RUN) };
     with_runtime(async {
         let running = tokio::spawn(async move { run(&job, PATIENCE).await });
-        let all = numbers(folder.path(), &["daemon", "session", "leader"]).await;
+        let pids = numbers(dir.path(), &["daemon", "session", "leader"]).await;
         running.abort();
-        gone(all[1]).await;
-        gone(all[2]).await;
-        let daemon = Identity::from_pid(all[0]).expect("the daemon goes on");
+        gone(pids[1]).await;
+        gone(pids[2]).await;
+        let daemon = Identity::from_pid(pids[0]).expect("the daemon is still running");
         assert!(daemon.signal(rustix::process::Signal::KILL));
         assert!(!Identity { started: daemon.started + 1, ..daemon }.signal(rustix::process::Signal::KILL));
     });
@@ -193,33 +193,33 @@ fn at_its_deadline_all_that_it_waits_for_ends_and_a_daemon_that_it_made_stays() 
 
 #[test]
 fn a_run_that_an_earlier_life_left_behind_is_ended_before_the_next() {
-    let folder = tempfile::tempdir().unwrap();
-    let record = folder.path().join("record");
+    let dir = tempfile::tempdir().unwrap();
+    let record = dir.path().join("record");
     let job = |script: &str| Job {
-        folder: Some(folder.path().to_owned()),
+        folder: Some(dir.path().to_owned()),
         record: Some(record.clone()),
         ..shell(script)
     };
     with_runtime(async {
-        // As if this program had been killed: nobody waits for it, and nobody ends it.
-        let left = job(RUN).start().await.unwrap();
-        let all = numbers(folder.path(), &["daemon", "session", "leader"]).await;
+        // Simulate that this process was killed: the run is neither awaited nor killed.
+        let orphan = job(RUN).start().await.unwrap();
+        let pids = numbers(dir.path(), &["daemon", "session", "leader"]).await;
         let named = std::fs::read_to_string(&record).unwrap();
-        assert_eq!(named.parse::<i32>().unwrap(), left.pid().as_raw_nonzero().get());
+        assert_eq!(named.parse::<i32>().unwrap(), orphan.pid().as_raw_nonzero().get());
         let ended = run(&job("echo \"$STEADFAST_RUN\""), PATIENCE).await.unwrap();
         assert_eq!(ended.output.trim(), record.to_str().unwrap());
-        assert_eq!([Identity::from_pid(all[1]), Identity::from_pid(all[2])], [None, None]);
-        assert!(!record.exists(), "nobody runs");
+        assert_eq!([Identity::from_pid(pids[1]), Identity::from_pid(pids[2])], [None, None]);
+        assert!(!record.exists(), "the PID file is removed after the run");
         assert!(
-            Identity::from_pid(all[0]).expect("the daemon goes on").signal(rustix::process::Signal::KILL)
+            Identity::from_pid(pids[0]).expect("the daemon survives").signal(rustix::process::Signal::KILL)
         );
     });
 }
 
 #[test]
 fn a_record_that_names_somebody_else_ends_nobody() {
-    let folder = tempfile::tempdir().unwrap();
-    let record = folder.path().join("record");
+    let dir = tempfile::tempdir().unwrap();
+    let record = dir.path().join("record");
     with_runtime(async {
         let mut other = shell("exec sleep 1000").start().await.unwrap();
         for named in [other.pid().as_raw_nonzero().to_string(), "nonsense".to_owned(), "1".to_owned()] {
@@ -227,7 +227,7 @@ fn a_record_that_names_somebody_else_ends_nobody() {
             let job = Job { record: Some(record.clone()), ..shell("exit 3") };
             assert_eq!(run(&job, PATIENCE).await.unwrap().how, RunEnd::Exited(3));
         }
-        assert!(!Watched::open(other.pid()).expect("it goes on").has_ended());
+        assert!(!Watched::open(other.pid()).expect("the unrelated process is still running").has_ended());
         other.signal(rustix::process::Signal::KILL);
         other.ended().await.unwrap();
     });
@@ -235,11 +235,11 @@ fn a_record_that_names_somebody_else_ends_nobody() {
 
 #[test]
 fn a_text_that_names_no_interpreter_is_run_by_nobody() {
-    let folder = tempfile::tempdir().unwrap();
-    let text = folder.path().join("text");
+    let dir = tempfile::tempdir().unwrap();
+    let text = dir.path().join("text");
     let write = format!("echo 'exit 0' >{0}; chmod 755 {0}", text.display());
     assert_eq!(ran(&write, PATIENCE).0, RunEnd::Exited(0));
-    for record in [None, Some(folder.path().join("record"))] {
+    for record in [None, Some(dir.path().join("record"))] {
         let error = with_runtime(run(&Job { record, ..Job::new(&text) }, PATIENCE)).unwrap_err();
         assert!(error.to_string().contains("Exec format error"), "{error}");
     }

@@ -1,22 +1,22 @@
-//! A run, ended whole: the process that was started, its process group, and all that descends from it.
+//! Kills a process tree: the started process, its process group, and all its descendants.
 //!
-//! While a program runs, whatever it waits for descends from it, also what left its process group: `su`
-//! makes a session of its own for the command that it runs. What it has made a daemon of, by contrast,
-//! has been handed on to another parent by then: that is a service, and stays.
+//! While a program runs, every process that it waits for is its descendant, even outside its process group: `su`, for
+//! example, runs its command in a new session. A process that it has daemonised has already been reparented. That
+//! process is a service and is left running.
 //!
-//! Deliberately not for programs that have ended: what they left behind has no common ancestor any more.
-//! That is what a cgroup or a mark is for.
+//! This does not work for a program that has exited, because the processes that it left behind no longer have a common
+//! ancestor. Use a cgroup or an environment marker for those.
 
 use crate::watched::Identity;
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs;
 
-/// A tree that goes on forking under our hands is caught by stopping it from its root on; more rounds
-/// than this it survives only if somebody wakes it again.
+/// A tree that keeps forking is frozen with `SIGSTOP` from the root down. More rounds than this are needed only if
+/// another process resumes it.
 const ROUNDS_MAX: usize = 32;
 
-/// Kills the whole run of this process; returns who that was. Nothing, if it has ended.
+/// Kills the process tree of `leader` and returns its members. Returns an empty list if `leader` has exited.
 pub(crate) fn kill(leader: Identity) -> Vec<Identity> {
     if !leader.signal(Signal::STOP) {
         return Vec::new();
@@ -29,20 +29,20 @@ pub(crate) fn kill(leader: Identity) -> Vec<Identity> {
         }
         for identity in more {
             known.insert(identity.pid);
-            // One that is stopped forks no more, so a round in which nobody is new is the last.
+            // A stopped process cannot fork, so a round that finds no new process is the last.
             if identity.signal(Signal::STOP) {
                 found.push(identity);
             }
         }
     }
     for identity in &found {
-        // It cannot refuse, and may have been killed by somebody else.
+        // SIGKILL cannot be ignored. Sending fails if the process has already been killed.
         let _ = identity.signal(Signal::KILL);
     }
     found
 }
 
-/// Those of the leader's process group, and those whose parent is known, that are not known yet.
+/// Returns the processes not yet in `known` that are in the leader's process group or have a parent in `known`.
 fn members(leader: i32, known: &BTreeSet<i32>) -> Vec<Identity> {
     let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());

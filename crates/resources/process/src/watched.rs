@@ -1,34 +1,33 @@
-//! Any process, by the kernel's own handle on it.
+//! Identifies, watches and signals arbitrary processes through pidfds.
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use std::io;
 use tokio::net::unix::pipe::Receiver;
 
-/// A process that is told apart from a later one of the same number: its number, and when it started,
-/// in ticks since the machine did.
+/// A PID together with the process's start time, which distinguishes it from a later process with the same PID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identity {
-    /// Its number.
+    /// The process ID.
     pub pid: i32,
-    /// When it started.
+    /// The start time, in clock ticks since boot.
     pub started: u64,
 }
 
 impl Identity {
-    /// That of a running process.
+    /// Returns the identity of a running process.
     #[must_use]
     pub fn from_pid(pid: i32) -> Option<Self> {
         Self::with_family(pid).map(|(identity, _)| identity)
     }
 
-    /// That of a running process, and whom it belongs to.
+    /// Returns the identity of a running process, together with its parent and process group.
     pub(crate) fn with_family(pid: i32) -> Option<(Self, Family)> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name, in brackets, may hold anything; after the last bracket come the numbers, from the
-        // third field on. The state is the first of them, the start the twentieth.
+        // The command name, in parentheses, may contain any character. The third and later fields follow the last
+        // closing parenthesis. Of these, the state is the 1st and the start time the 20th.
         let rest: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        // The first thread may have ended before the others, as after a kill: until the last of them has, its
-        // files and ports are held. Their count is the eighteenth.
+        // The main thread may exit before the others, for example after a kill. The process holds its files and ports
+        // until the last thread has exited. The thread count is the 18th of these fields.
         let threads = rest.get(17).and_then(|count| count.parse().ok()).unwrap_or(1);
         if matches!((rest.first()?, threads), (&"Z", ..=1) | (&"X", _)) {
             return None;
@@ -37,39 +36,39 @@ impl Identity {
         Some((Self { pid, started: rest.get(19)?.parse().ok()? }, family))
     }
 
-    /// Signals it, and surely nobody else; false: it has ended, or may not be signalled.
+    /// Signals the process; safe against PID reuse. Returns `false` if it has exited or permission is denied.
     #[must_use]
     pub fn signal(self, signal: Signal) -> bool {
         let Some(pid) = Pid::from_raw(self.pid) else { return false };
-        // The handle first, then once more who it is: from then on the number cannot change hands.
+        // Open the pidfd first and then verify the identity: a pidfd always refers to the same process.
         let Ok(handle) = pidfd_open(pid, PidfdFlags::empty()) else { return false };
         Self::from_pid(self.pid) == Some(self) && pidfd_send_signal(&handle, signal).is_ok()
     }
 }
 
-/// Whom a process belongs to.
+/// The parent and process group of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Family {
-    /// Its parent's number.
+    /// The parent's PID.
     pub(crate) parent: i32,
-    /// That of its process group.
+    /// The process group ID.
     pub(crate) group: i32,
 }
 
-/// A process whose end is noticed at once, whoever its parent is.
+/// A process whose exit is detected immediately, even if it is not a child of this process.
 #[derive(Debug)]
 pub struct Watched {
     identity: Identity,
-    /// A handle on a process is readable when it has ended. tokio waits for any such thing as it waits
-    /// for a pipe, and this is the form in which it takes one without `unsafe`. Nothing is read from it.
+    /// The pidfd, which becomes readable when the process exits. It is wrapped as a pipe because tokio polls both in
+    /// the same way, and accepts a pipe without `unsafe`. Nothing is read from it.
     handle: Receiver,
 }
 
 impl Watched {
-    /// The process of this number; nothing, if there is none.
+    /// Watches the process with this PID. Returns `None` if there is none.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     #[must_use]
     pub fn open(pid: Pid) -> Option<Self> {
         let handle = pidfd_open(pid, PidfdFlags::NONBLOCK).ok()?;
@@ -77,34 +76,34 @@ impl Watched {
         Some(Self { identity, handle: Receiver::from_owned_fd_unchecked(handle).ok()? })
     }
 
-    /// This very process, if it still runs.
+    /// Watches the process with exactly this identity, if it is still running.
     #[must_use]
     pub fn again(identity: Identity) -> Option<Self> {
         Self::open(Pid::from_raw(identity.pid)?).filter(|found| found.identity == identity)
     }
 
-    /// Which it is.
+    /// The identity of the process.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub async fn ended(&self) {
         // An error means that there is nothing left to wait for.
         let _ = self.handle.readable().await;
     }
 
-    /// Whether it has ended.
+    /// Whether the process has exited.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         Identity::from_pid(self.identity.pid) != Some(self.identity)
     }
 
-    /// Signals it, and surely nobody else.
+    /// Signals the process; safe against PID reuse.
     ///
     /// # Errors
-    /// If it has ended, or may not be signalled.
+    /// Fails if the process has exited or permission is denied.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         Ok(pidfd_send_signal(&self.handle, signal)?)
     }

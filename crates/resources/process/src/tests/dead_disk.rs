@@ -1,4 +1,4 @@
-//! Programs on disks that do not answer: nobody but who asks for them may have to wait.
+//! Tests that a program on an unresponsive disk delays only the caller that starts it.
 
 use super::{PATIENCE, numbers, shell, with_runtime};
 use crate::{Ended, Job, RunEnd, SpawnError, run};
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 const SOON: Duration = Duration::from_millis(50);
 
-/// A file system whose server never answers, seen by this test alone; until this is dropped.
+/// A FUSE mount whose server never responds. It is visible only to this test, and unmounted on drop.
 struct Dead {
     at: TempDir,
     _server: File,
@@ -22,7 +22,7 @@ struct Dead {
 impl Dead {
     fn new() -> Result<Self, String> {
         let refused = |what: &str, error: &dyn std::fmt::Display| format!("cannot {what}: {error}");
-        unshare(CloneFlags::CLONE_NEWNS).map_err(|error| refused("make a mount namespace", &error))?;
+        unshare(CloneFlags::CLONE_NEWNS).map_err(|error| refused("create a mount namespace", &error))?;
         let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
         mount(none, "/", none, private, none).map_err(|error| refused("keep mounts private", &error))?;
         let server = File::options().read(true).write(true).open("/dev/fuse");
@@ -30,13 +30,13 @@ impl Dead {
         let at = tempfile::tempdir().unwrap();
         let options = format!("fd={},rootmode=40000,user_id=0,group_id=0", server.as_raw_fd());
         mount(Some("dead"), at.path(), Some("fuse"), MsFlags::empty(), Some(options.as_str()))
-            .map_err(|error| refused("mount it", &error))?;
+            .map_err(|error| refused("mount the FUSE file system", &error))?;
         Ok(Self { at, _server: server })
     }
 
-    /// From now on everything there fails at once.
+    /// Makes all pending and future accesses fail immediately.
     fn abort(&self) {
-        // Programs that wait for it have its server open too, so that closing it would not be enough.
+        // Closing `/dev/fuse` is not enough, because the blocked children have inherited the descriptor.
         umount2(self.at.path(), MntFlags::MNT_FORCE | MntFlags::MNT_DETACH).unwrap();
     }
 }
@@ -53,7 +53,7 @@ fn threads() -> usize {
 
 async fn hangs(job: &Job) {
     match run(job, SOON).await {
-        Ok(Ended { how: RunEnd::TimedOut, output, .. }) if output.contains("does not answer") => {}
+        Ok(Ended { how: RunEnd::TimedOut, output, .. }) if output.contains("may be unresponsive") => {}
         other => panic!("{other:?}"),
     }
 }
@@ -70,50 +70,50 @@ fn a_program_on_a_dead_disk_holds_up_nobody_else_and_takes_one_thread_however_of
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let there = dead.at.path().join("program");
-        let (program, folder) =
-            (Job::new(&there), Job { folder: Some(dead.at.path().to_owned()), ..shell("exit 3") });
-        let log = Job { output_file: Some(there), ..shell("exit 3") };
+        let hung_path = dead.at.path().join("program");
+        let (program, working_dir) =
+            (Job::new(&hung_path), Job { folder: Some(dead.at.path().to_owned()), ..shell("exit 3") });
+        let log = Job { output_file: Some(hung_path), ..shell("exit 3") };
         let recorded = tempfile::tempdir().unwrap();
         let recorded = Job { record: Some(recorded.path().join("record")), ..program.clone() };
-        for job in [&program, &folder, &log] {
+        for job in [&program, &working_dir, &log] {
             hangs(job).await;
             assert_eq!(run(&shell("exit 3"), PATIENCE).await.unwrap().how, RunEnd::Exited(3));
         }
         let before = threads();
         for _ in 0..10 {
-            for job in [&program, &folder, &log, &recorded] {
+            for job in [&program, &working_dir, &log, &recorded] {
                 hangs(job).await;
             }
         }
-        // One or two beside, for what answered in between.
+        // Allow two more threads for the spawns that completed in between.
         assert!(threads() <= before + 2, "{before}, now {}", threads());
         dead.abort();
         let error = run(&program, PATIENCE).await.unwrap_err();
-        assert!(matches!(error, SpawnError::Run { .. }), "once it has come back: {error}");
+        assert!(matches!(error, SpawnError::Run { .. }), "after the hung spawn has returned: {error}");
     });
     runtime.shutdown_background();
 }
 
 #[test]
 fn what_comes_up_after_nobody_waits_for_it_any_more_is_ended() {
-    let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name);
-    // Whoever opens it to write waits for somebody who reads.
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
+    // Opening a FIFO for writing blocks until it has a reader.
     mkfifo(&at("log"), nix::sys::stat::Mode::S_IRWXU).unwrap();
     let job = |script: &str| Job {
         output_file: Some(at("log")),
-        folder: Some(folder.path().to_owned()),
+        folder: Some(dir.path().to_owned()),
         ..shell(script)
     };
     with_runtime(async {
         hangs(&job("echo $$ >never; exec sleep 1000")).await;
         hangs(&job("echo $$ >never; exec sleep 1000")).await;
         let _reader = read(&at("log"));
-        // It has come back, so the next one goes on.
+        // The hung spawn has returned, so the next one proceeds.
         assert_eq!(run(&job("echo $$ >next; exit 4"), PATIENCE).await.unwrap().how, RunEnd::Exited(4));
-        numbers(folder.path(), &["next"]).await;
-        // It may have been ended before it began, or between making the file and writing into it.
+        numbers(dir.path(), &["next"]).await;
+        // The abandoned program may have been killed before it ran, or between creating the file and writing to it.
         let began = fs::read_to_string(at("never")).unwrap_or_default();
         if !began.is_empty() {
             super::gone(began.trim().parse().unwrap()).await;
