@@ -1,4 +1,4 @@
-//! The file with the credentials of an object store: lines `access_key = …`, `secret_key = …` and, for temporary
+//! The credentials file of an object store. It has the lines `access_key = …`, `secret_key = …` and, for temporary
 //! credentials, `session_token = …`.
 
 use rustix::fs::{Mode, OFlags, open};
@@ -9,40 +9,40 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// The largest file that is read.
+/// The maximum size of the file.
 const BYTES_MAX: u64 = 16 << 10;
 
-/// Reads credentials. The error is the problem and the next step; neither holds a part of the file.
+/// Reads the credentials file. The error is a problem and a remedy; neither quotes the file's content.
 pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, (String, String)> {
-    let shown = path.display();
+    let file_name = path.display();
     let failed =
-        |problem: String, remedy: String| (format!("the credentials file {shown} {problem}"), remedy);
+        |problem: String, remedy: String| (format!("the credentials file {file_name} {problem}"), remedy);
     let unreadable = |error: std::io::Error| {
-        failed(format!("cannot be read: {error}"), format!("look at it: ls -l '{shown}'"))
+        failed(format!("cannot be read ({error})"), format!("check it with `ls -l '{file_name}'`"))
     };
-    // A pipe in its place is not waited for.
+    // `NONBLOCK` prevents a hang if the path is a FIFO.
     let file = open(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
     let file = File::from(file.map_err(|errno| unreadable(errno.into()))?);
     let status = file.metadata().map_err(unreadable)?;
     if !status.is_file() {
-        return Err(failed("is not a regular file".to_owned(), format!("look at it: ls -l '{shown}'")));
+        return Err(failed("is not a regular file".to_owned(), format!("check it with `ls -l '{file_name}'`")));
     }
     let user = geteuid().as_raw();
     if status.uid() != user {
-        let problem = format!("belongs to user {}, not to user {user}, who runs steadfast", status.uid());
-        return Err(failed(problem, format!("correct that: chown {user} '{shown}'")));
+        let problem = format!("is owned by UID {}, but steadfast runs as UID {user}", status.uid());
+        return Err(failed(problem, format!("run `chown {user} '{file_name}'`")));
     }
     if status.mode() & 0o077 != 0 {
-        let problem = format!("can be used by others (mode {:o})", status.mode() & 0o7777);
-        return Err(failed(problem, format!("correct that: chmod 600 '{shown}'")));
+        let problem = format!("is accessible to other users (mode {:o})", status.mode() & 0o7777);
+        return Err(failed(problem, format!("run `chmod 600 '{file_name}'`")));
     }
     let mut text = String::new();
     file.take(BYTES_MAX + 1).read_to_string(&mut text).map_err(unreadable)?;
-    let wrong = |problem| failed(problem, "write the lines `access_key = …` and `secret_key = …`".to_owned());
+    let malformed = |problem| failed(problem, "use the lines `access_key = …` and `secret_key = …`".to_owned());
     if text.len() as u64 > BYTES_MAX {
-        return Err(wrong(format!("has more than {BYTES_MAX} bytes")));
+        return Err(malformed(format!("is larger than {BYTES_MAX} bytes")));
     }
-    parse_credentials(&text).map_err(wrong)
+    parse_credentials(&text).map_err(malformed)
 }
 
 fn parse_credentials(text: &str) -> Result<Credentials, String> {
@@ -56,14 +56,14 @@ fn parse_credentials(text: &str) -> Result<Credentials, String> {
             "access_key" => &mut access,
             "secret_key" => &mut secret,
             "session_token" => &mut token,
-            _ => return Err(format!("has an unknown line {number}")),
+            _ => return Err(format!("has an unrecognised entry on line {number}")),
         };
         let value = value.trim();
         if value.is_empty() || !value.chars().all(|char| char.is_ascii_graphic()) {
-            return Err(format!("has no usable value in line {number}"));
+            return Err(format!("has an empty or invalid value on line {number}"));
         }
         if key.replace(value).is_some() {
-            return Err(format!("has a second {} in line {number}", name.trim()));
+            return Err(format!("has a duplicate {} on line {number}", name.trim()));
         }
     }
     match (access, secret) {
@@ -94,13 +94,13 @@ mod tests {
         for (text, problem) in [
             ("", "no access_key"),
             ("access_key = a", "no secret_key"),
-            ("access_key = hunter2\naccess_key = b", "second access_key in line 2"),
-            ("secret = hunter2", "unknown line 1"),
+            ("access_key = hunter2\naccess_key = b", "duplicate access_key on line 2"),
+            ("secret = hunter2", "unrecognised entry on line 1"),
             ("session_token = hunter2", "no access_key"),
-            ("session_token = hunter2\nsession_token = b", "second session_token"),
-            ("hunter2", "unknown line 1"),
-            ("access_key = \nsecret_key = hunter2", "value in line 1"),
-            ("access_key = a\nsecret_key = hunter2 hunter2", "value in line 2"),
+            ("session_token = hunter2\nsession_token = b", "duplicate session_token"),
+            ("hunter2", "unrecognised entry on line 1"),
+            ("access_key = \nsecret_key = hunter2", "value on line 1"),
+            ("access_key = a\nsecret_key = hunter2 hunter2", "value on line 2"),
         ] {
             let error = parse_credentials(text).unwrap_err();
             assert!(error.contains(problem) && !error.contains("hunter2"), "{text:?}: {error}");
@@ -109,11 +109,11 @@ mod tests {
 
     #[test]
     fn a_file_for_others_or_of_another_kind_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("s3");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("s3");
         let problem = |path: &Path| read_credentials(path).map(drop).unwrap_err();
         assert!(problem(&path).0.contains("cannot be read"));
-        assert!(problem(folder.path()).0.contains("not a regular file"));
+        assert!(problem(dir.path()).0.contains("not a regular file"));
         std::fs::write(&path, "access_key = a\nsecret_key = b\n").unwrap();
         std::fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
         let (text, remedy) = problem(&path);
@@ -121,7 +121,7 @@ mod tests {
         std::fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         assert!(read_credentials(&path).is_ok());
         std::fs::write(&path, "#".repeat(16 * 1024 + 1)).unwrap();
-        assert!(problem(&path).0.contains("more than 16384 bytes"));
+        assert!(problem(&path).0.contains("larger than 16384 bytes"));
         if geteuid().is_root() {
             std::os::unix::fs::chown(&path, Some(65534), None).unwrap();
             assert!(problem(&path).1.contains("chown 0"));

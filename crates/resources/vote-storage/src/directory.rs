@@ -1,25 +1,26 @@
-//! The record as numbered files in a directory, which may lie on NFS or SMB.
+//! The file share witness: the record is stored as numbered files in a directory, typically on NFS or SMB.
 //!
-//! Each state is a file of its own, `vote-` and a number of 20 digits. The highest number is the newest state. A change
-//! of state 7 writes a file under a random name, syncs it, and links it to the name of number 8. The file server lets
-//! one of several writers do that, so one change to each state succeeds, also if clients cache. A file system without
-//! hard links is refused.
+//! Each version is a separate file named `vote-` plus a 20-digit number. The highest number is the newest version. To
+//! replace version 7, a writer creates a file under a random name, syncs it, and hard-links it to the name of version
+//! 8. The file server lets only one writer create that link, so at most one update of each version succeeds, even with
+//! client-side caching. A file system without hard links is rejected.
 //!
 //! # Reading
 //!
-//! Clients of NFS cache names, also of files that do not exist. So a read opens the folder, which makes the client ask
-//! the server whether the folder has changed (unless it is mounted with `nocto`), and then looks up the next numbers by
-//! name. A client of SMB may still miss a file that is younger than a second. The change that follows is then refused,
-//! because the name is taken.
+//! NFS clients cache name lookups, including negative ones. A read therefore opens the directory, which makes the
+//! client revalidate it with the server (unless it is mounted with `nocto`), and then looks up the next numbers by
+//! name. An SMB client may still miss a file that is less than a second old. The subsequent update is then rejected,
+//! because the name already exists.
 //!
 //! # Size
 //!
-//! The newest 1000 files stay, and all that are younger than a day by the file server's clock. That is 4 MiB where blocks
-//! have 4 KiB. With more than 1000 changes a day the folder holds those of one day: one change each second makes 340 MiB.
+//! The newest 1000 files are retained, as are all files less than a day old by the file server's clock. That is 4 MiB
+//! with 4 KiB blocks. With more than 1000 updates a day, the directory holds one day's files: 340 MiB at one update per
+//! second.
 //!
-//! Files are removed in the order of their numbers. So the number after an existing file is free only if nobody ever took
-//! it. Each change checks, after it took its number, that the file before it is still the one that was read. This refuses
-//! a change that was delayed until its number had been taken and removed, and a folder that was emptied or restored.
+//! Files are removed in ascending order, so the number after an existing file is free only if it was never used. After
+//! claiming its number, each update verifies that the preceding file is still the one that was read. This rejects an
+//! update that was delayed until its number had been used and removed, and detects an emptied or restored directory.
 
 mod files;
 mod numbered;
@@ -42,78 +43,78 @@ use tokio::time::Instant;
 /// A record in a directory.
 #[derive(Debug)]
 pub(crate) struct Directory {
-    /// The place, for errors.
-    place: String,
+    /// The location, for error messages.
+    location: String,
     path: PathBuf,
     worker: Arc<FileWorker>,
     files: Arc<Mutex<NumberedFiles>>,
 }
 
 impl Directory {
-    pub(crate) fn new(place: String, path: &Path) -> std::io::Result<Self> {
+    pub(crate) fn new(location: String, path: &Path) -> std::io::Result<Self> {
         let files = NumberedFiles::new(path.to_owned(), RECORD);
         let worker = Arc::new(FileWorker::start()?);
-        Ok(Self { place, path: path.to_owned(), worker, files: Arc::new(Mutex::new(files)) })
+        Ok(Self { location, path: path.to_owned(), worker, files: Arc::new(Mutex::new(files)) })
     }
 
-    /// Another record in the same directory, which the same thread reads and writes.
+    /// Creates a scratch record in the same directory, served by the same worker thread.
     pub(crate) fn scratch(&self) -> std::io::Result<Self> {
         let prefix = format!("{TRIAL}{}-", hex(&random_tag()?));
         let files = Arc::new(Mutex::new(NumberedFiles::new(self.path.clone(), prefix)));
-        Ok(Self { place: self.place.clone(), path: self.path.clone(), worker: self.worker.clone(), files })
+        Ok(Self { location: self.location.clone(), path: self.path.clone(), worker: self.worker.clone(), files })
     }
 
-    /// Version and content of the newest state. `None` if there is none.
-    pub(crate) async fn read(&self, turn: Turn) -> Result<Option<(FileVersion, Vec<u8>)>, StorageError> {
-        self.run(turn, NumberedFiles::read).await
+    /// Returns the newest version and its content, or `None` if there is no record.
+    pub(crate) async fn read(&self, permit: Turn) -> Result<Option<(FileVersion, Vec<u8>)>, StorageError> {
+        self.run(permit, NumberedFiles::read).await
     }
 
-    /// Adds the state after `current`, and returns its version; `None` if `current` is not the newest.
+    /// Writes the successor of `current` and returns its version, or `None` if `current` is not the newest version.
     pub(crate) async fn replace(
         &self,
-        turn: Turn,
+        permit: Turn,
         current: Option<FileVersion>,
         content: Vec<u8>,
         deadline: Instant,
     ) -> Result<Option<FileVersion>, StorageError> {
         let deadline = deadline.into_std();
-        let version = self.run(turn, move |files| files.replace(current, &content, deadline)).await?;
+        let version = self.run(permit, move |files| files.replace(current, &content, deadline)).await?;
         if version.is_some() {
             let files = self.files.clone();
-            // Nobody waits for it. It tries again after the next change to remove a file that it could not remove.
+            // Cleanup runs in the background. A file that cannot be removed is retried after the next update.
             drop(self.worker.run(move || lock(&files).remove_outdated()));
         }
         Ok(version)
     }
 
-    /// Reads the newest state and takes the steps of a change, without adding a state.
-    pub(crate) async fn probe(&self, turn: Turn) -> Result<(), StorageError> {
-        self.run(turn, NumberedFiles::probe).await
+    /// Reads the newest version and performs the steps of an update without adding a version.
+    pub(crate) async fn probe(&self, permit: Turn) -> Result<(), StorageError> {
+        self.run(permit, NumberedFiles::probe).await
     }
 
-    /// Removes all states of a scratch record.
-    pub(crate) async fn remove(&self, turn: Turn) -> Result<(), StorageError> {
-        self.run(turn, NumberedFiles::remove_all).await
+    /// Removes all versions of a scratch record.
+    pub(crate) async fn remove(&self, permit: Turn) -> Result<(), StorageError> {
+        self.run(permit, NumberedFiles::remove_all).await
     }
 
-    /// Carries out a task on the directory's thread. The turn ends with the task, also if nobody waits any more.
+    /// Runs a task on the worker thread. The permit is held until the task completes, even if the caller gives up.
     async fn run<T: Send + 'static>(
         &self,
-        turn: Turn,
+        permit: Turn,
         task: impl FnOnce(&mut NumberedFiles) -> Result<T, FolderProblem> + Send + 'static,
     ) -> Result<T, StorageError> {
         let files = self.files.clone();
         let done = self.worker.run(move || {
             let done = task(&mut lock(&files));
-            drop(turn);
+            drop(permit);
             done
         });
         let (problem, remedy) = match done.await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(problem)) => problem.in_words(&self.path),
-            Err(_) => ("the thread for its files has ended".to_owned(), "restart steadfast".to_owned()),
+            Err(_) => ("the I/O worker thread has exited".to_owned(), "restart steadfast".to_owned()),
         };
-        Err(StorageError::Failed { place: self.place.clone(), problem, remedy })
+        Err(StorageError::Failed { location: self.location.clone(), problem, remedy })
     }
 }
 

@@ -1,7 +1,8 @@
-//! The record in the first block of a shared disk or partition, which the disk changes only if it is as it was read.
+//! The disk witness: the record is stored in the first block of a shared disk or partition. The disk writes the block
+//! only if it still has the content that was read.
 //!
-//! The block begins with the length of the stored record, and ends with zeros. A device that holds anything else is left
-//! alone: the record goes only into a place whose first MiB is empty. The second block is for trials.
+//! The block holds the length of the encoded record, the record, and zero padding. A device with any other content is
+//! never written: the first record requires the first MiB to be empty. The second block is used for trials.
 
 use crate::StorageError;
 use crate::turns::Turn;
@@ -12,37 +13,37 @@ use std::sync::Arc;
 
 /// A record on a disk.
 pub(crate) struct Disk {
-    /// The place, for errors.
-    place: String,
+    /// The location, for error messages.
+    location: String,
     path: PathBuf,
-    /// The block, counted from the beginning of the device.
+    /// The block number, counted from the start of the device.
     index: u64,
     worker: Arc<FileWorker>,
 }
 
 impl Disk {
-    pub(crate) fn new(place: String, path: &Path) -> std::io::Result<Self> {
-        Ok(Self { place, path: path.to_owned(), index: 0, worker: Arc::new(FileWorker::start()?) })
+    pub(crate) fn new(location: String, path: &Path) -> std::io::Result<Self> {
+        Ok(Self { location, path: path.to_owned(), index: 0, worker: Arc::new(FileWorker::start()?) })
     }
 
-    /// Another record on the same disk.
+    /// Returns the scratch record on the same disk.
     pub(crate) fn scratch(&self) -> Self {
-        Self { place: self.place.clone(), path: self.path.clone(), index: 1, worker: self.worker.clone() }
+        Self { location: self.location.clone(), path: self.path.clone(), index: 1, worker: self.worker.clone() }
     }
 
-    /// The whole block, and the stored record in it.
-    pub(crate) async fn read(&self, turn: Turn) -> Result<(Vec<u8>, Option<Vec<u8>>), StorageError> {
-        self.run(turn, read_block).await
+    /// Returns the whole block and the encoded record in it.
+    pub(crate) async fn read(&self, permit: Turn) -> Result<(Vec<u8>, Option<Vec<u8>>), StorageError> {
+        self.run(permit, read_block).await
     }
 
-    /// Replaces the block if it is still `old`. Returns the new one.
+    /// Replaces the block if it still equals `old`, and returns the new block.
     pub(crate) async fn replace(
         &self,
-        turn: Turn,
+        permit: Turn,
         old: Vec<u8>,
         stored: Vec<u8>,
     ) -> Result<Option<Vec<u8>>, StorageError> {
-        self.run(turn, move |shared| {
+        self.run(permit, move |shared| {
             let new = block_with(&stored, shared.bytes())?;
             Ok(shared.replace(&old, &new)?.then_some(new))
         })
@@ -50,8 +51,8 @@ impl Disk {
     }
 
     /// Writes the block with the content that it already has. Returns whether the disk has other partitions.
-    pub(crate) async fn probe(&self, turn: Turn) -> Result<bool, StorageError> {
-        self.run(turn, |shared| {
+    pub(crate) async fn probe(&self, permit: Turn) -> Result<bool, StorageError> {
+        self.run(permit, |shared| {
             let (block, _) = read_block(shared)?;
             // A miscompare means that the other node has just voted. The disk has accepted the command all the same.
             shared.replace(&block, &block)?;
@@ -60,37 +61,37 @@ impl Disk {
         .await
     }
 
-    /// Empties the block of a scratch record.
-    pub(crate) async fn remove(&self, turn: Turn) -> Result<(), StorageError> {
-        self.run(turn, |shared| {
+    /// Zeroes the block of a scratch record.
+    pub(crate) async fn remove(&self, permit: Turn) -> Result<(), StorageError> {
+        self.run(permit, |shared| {
             let block = shared.read()?;
             shared.replace(&block, &vec![0; block.len()]).map(drop)
         })
         .await
     }
 
-    /// Carries out a task on the disk's thread. The turn ends with the task, also if nobody waits any more.
+    /// Runs a task on the worker thread. The permit is held until the task completes, even if the caller gives up.
     async fn run<T: Send + 'static>(
         &self,
-        turn: Turn,
+        permit: Turn,
         task: impl FnOnce(&SharedBlock) -> Result<T, BlockError> + Send + 'static,
     ) -> Result<T, StorageError> {
         let (path, index) = (self.path.clone(), self.index);
         let done = self.worker.run(move || {
             let done = SharedBlock::open(&path, index).and_then(|shared| task(&shared));
-            drop(turn);
+            drop(permit);
             done
         });
         let (problem, remedy) = match done.await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(error)) => (error.problem, error.remedy.to_owned()),
-            Err(_) => ("the thread for its disk has ended".to_owned(), "restart steadfast".to_owned()),
+            Err(_) => ("the I/O worker thread has exited".to_owned(), "restart steadfast".to_owned()),
         };
-        Err(StorageError::Failed { place: self.place.clone(), problem, remedy })
+        Err(StorageError::Failed { location: self.location.clone(), problem, remedy })
     }
 }
 
-/// The whole block and the stored record in it. A device that holds other data is an error.
+/// Reads the whole block and the encoded record in it. Fails if the device contains other data.
 fn read_block(shared: &SharedBlock) -> Result<(Vec<u8>, Option<Vec<u8>>), BlockError> {
     let block = shared.read()?;
     let stored = stored_in(&block)?;
@@ -102,12 +103,12 @@ fn read_block(shared: &SharedBlock) -> Result<(Vec<u8>, Option<Vec<u8>>), BlockE
 
 fn not_empty() -> BlockError {
     BlockError {
-        problem: "the device holds something else".to_owned(),
-        remedy: "use an empty disk of at least 1 MiB for the vote",
+        problem: "the device contains other data".to_owned(),
+        remedy: "use an empty disk of at least 1 MiB for the disk witness",
     }
 }
 
-/// The stored record in a block. `None`: the block is empty.
+/// Extracts the encoded record from a block. Returns `None` if the block is empty.
 fn stored_in(block: &[u8]) -> Result<Option<Vec<u8>>, BlockError> {
     let Some((length, rest)) = block.split_first_chunk::<2>() else { return Err(not_empty()) };
     let length = usize::from(u16::from_be_bytes(*length));
@@ -119,12 +120,12 @@ fn stored_in(block: &[u8]) -> Result<Option<Vec<u8>>, BlockError> {
     }
 }
 
-/// A block with a stored record.
+/// Builds a block of size `bytes` that contains an encoded record.
 fn block_with(stored: &[u8], bytes: usize) -> Result<Vec<u8>, BlockError> {
     let length = u16::try_from(stored.len()).ok().filter(|length| usize::from(*length) + 2 <= bytes);
     let length = length.ok_or_else(|| BlockError {
-        problem: format!("a record of {} bytes does not fit into a block of {bytes}", stored.len()),
-        remedy: "use a directory or an object store",
+        problem: format!("a record of {} bytes does not fit in a block of {bytes} bytes", stored.len()),
+        remedy: "use a file share witness or a cloud witness",
     })?;
     let mut block = length.to_be_bytes().to_vec();
     block.extend_from_slice(stored);

@@ -1,47 +1,47 @@
-//! Errors of a place: what failed, where, why, and what to do next.
+//! Errors of the vote storage. Each message states what failed, where, why, and what to do next.
 
-/// An access to a place that did not succeed.
+/// A failed access to a location.
 ///
-/// After any error of [`replace`](crate::VoteStorage::replace) the change may have been made all the same. The next
-/// [`read`](crate::VoteStorage::read) tells.
+/// After any error from [`replace`](crate::VoteStorage::replace), the update may still have been applied. The next
+/// [`read`](crate::VoteStorage::read) shows whether it was.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// No answer came before the deadline.
-    #[error("{place} did not answer in time; check that its server runs and that this node reaches it")]
+    /// No response arrived before the deadline.
+    #[error("{location} did not respond in time; check that its server is running and reachable from this node")]
     TimedOut {
-        /// The place, as [`Place`](crate::Place) prints it.
-        place: String,
+        /// The location, as [`VoteLocation`](crate::VoteLocation) displays it.
+        location: String,
     },
-    /// One access is under way and another one waits for it, so this one was not begun.
+    /// The access was not started, because one is in progress and another is already queued.
     #[error(
-        "{place} is still busy with an earlier access, and another one waits; \
-         check that its server runs and that this node reaches it"
+        "{location} is still busy with an earlier request, and another is queued; \
+         check that its server is running and reachable from this node"
     )]
     Busy {
-        /// The place.
-        place: String,
+        /// The location.
+        location: String,
     },
-    /// The newest record is not one that this crate wrote, or only a part of it.
-    #[error("the newest record in {place} is damaged: {problem}; use another place for the vote")]
+    /// The newest record is incomplete, or was not written by this crate.
+    #[error("the newest vote record in {location} is damaged: {problem}; use another location for the tiebreaker")]
     Damaged {
-        /// The place.
-        place: String,
-        /// How the damage shows.
+        /// The location.
+        location: String,
+        /// A description of the damage.
         problem: String,
     },
-    /// The place lets changes overwrite each other, so it cannot hold a vote.
-    #[error("{place} cannot hold a vote: {problem}; use another place")]
+    /// The location cannot store a vote safely, for example because concurrent updates overwrite each other.
+    #[error("{location} is unsuitable as a tiebreaker: {problem}; use another location")]
     Unsuitable {
-        /// The place.
-        place: String,
-        /// The rule that it breaks.
+        /// The location.
+        location: String,
+        /// The requirement that is not met.
         problem: String,
     },
-    /// The file system or the server refused, or this node cannot ask it.
-    #[error("{place}: {problem}; {remedy}")]
+    /// The file system or server returned an error, or this node could not make the request.
+    #[error("{location}: {problem}; {remedy}")]
     Failed {
-        /// The place.
-        place: String,
+        /// The location.
+        location: String,
         /// The cause.
         problem: String,
         /// The next step, with a command where there is one.

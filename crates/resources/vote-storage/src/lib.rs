@@ -1,16 +1,16 @@
-//! One small record in a place that runs no code, changed by compare-and-swap: a directory that several nodes mount, an
-//! object in an S3-compatible store, or a block of a shared disk.
+//! Stores one small record in passive shared storage, updated by compare-and-swap: a directory that several nodes
+//! mount, an object in an S3-compatible store, or a block of a shared disk.
 //!
-//! * [`Place`] names the place, and opens it.
-//! * [`VoteStorage::read`] reads the record, and [`VoteStorage::replace`] changes it if it is still the one that was
-//!   read. Of several nodes that change one version, one succeeds.
-//! * [`VoteStorage::try_out`] refuses a place that does not keep this promise, and measures it.
-//! * [`VoteStorage::probe`] tests that a place in use can still be written, and measures it again.
+//! * [`VoteLocation`] identifies the storage and opens it.
+//! * [`VoteStorage::read`] reads the record, and [`VoteStorage::replace`] updates it if it is unchanged since that
+//!   read. If several nodes update the same version, only one succeeds.
+//! * [`VoteStorage::run_trial`] rejects a location that does not provide this guarantee, and measures its latency.
+//! * [`VoteStorage::probe`] tests that a location in use is still writable, and measures its latency again.
 //!
-//! Every access ends at the caller's deadline, also if the server hangs. One access to a place is under way at a time,
-//! one more waits, and others are refused.
+//! Every access returns by the caller's deadline, even if the server hangs. For each location, one access is in
+//! progress at a time, one more can be queued, and further ones are rejected.
 //!
-//! Deliberately absent: any idea of what the record means.
+//! This crate does not interpret the record.
 
 mod credentials;
 mod directory;

@@ -1,12 +1,12 @@
-//! The record as an object in an S3-compatible store, changed by conditional requests.
+//! The cloud witness: the record is an object in an S3-compatible store, updated by conditional requests.
 //!
-//! A change carries `If-Match` with the `ETag` that was read, or `If-None-Match: *` for the first record. The store
-//! answers 412 or 409 if the object is another one by now. The conditions are signed with the request, so a proxy that
-//! drops them ends in an error and not in a lost record.
+//! An update carries `If-Match` with the `ETag` that was read, or `If-None-Match: *` for the first record. The store
+//! responds with 412 or 409 if the object has changed. The conditions are covered by the request signature, so a proxy
+//! that drops them causes an error instead of a lost update.
 //!
-//! Requests are signed in their address (AWS Signature Version 4), which leaves the record itself unsigned. Use `https`
-//! wherever others can change what passes the network. A store that logs addresses logs signatures, each of which is valid
-//! for 15 minutes and for one kind of request to one object.
+//! Requests use presigned URLs (AWS Signature Version 4), which leave the body unsigned. Use `https` wherever network
+//! traffic could be modified. A store that logs URLs also logs the signatures, each of which is valid for 15 minutes
+//! and for one kind of request to one object.
 
 mod answer;
 mod client;
@@ -40,21 +40,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// For how long a signature is valid: as far as S3 lets clocks differ.
+/// How long a signature is valid. Equal to the maximum clock skew that S3 allows.
 const SIGNATURE: Duration = Duration::from_secs(15 * 60);
 
 /// A record in an object store. Clones share everything but the key.
 #[derive(Clone)]
 pub(crate) struct ObjectStore {
-    /// The place, for errors.
-    place: String,
+    /// The location, for error messages.
+    location: String,
     address: ObjectAddress,
     credentials_file: PathBuf,
     bucket: Bucket,
     key: String,
     resolver: Resolver,
     session: Arc<Mutex<Session>>,
-    /// The store expects the `ETag` in `If-Match` without quotation marks. A probe finds that out.
+    /// Whether the store expects the `ETag` in `If-Match` without quotation marks. Detected by a probe.
     unquotes_etags: Arc<AtomicBool>,
 }
 
@@ -66,9 +66,9 @@ struct Session {
 }
 
 impl ObjectStore {
-    /// The error is the problem and the next step.
+    /// Loads the credentials and creates the client. The error is a problem and a remedy.
     pub(crate) fn new(
-        place: String,
+        location: String,
         address: &ObjectAddress,
         credentials_file: &Path,
     ) -> Result<Self, (String, String)> {
@@ -76,11 +76,11 @@ impl ObjectStore {
         let style = if address.is_virtual_hosted { UrlStyle::VirtualHost } else { UrlStyle::Path };
         let bucket =
             Bucket::new(address.endpoint.clone(), style, address.bucket.clone(), address.region.clone());
-        let bucket = bucket.map_err(|error| (error.to_string(), "correct the address".to_owned()))?;
+        let bucket = bucket.map_err(|error| (error.to_string(), "correct the URL".to_owned()))?;
         let resolver = Resolver::new();
         let client = StoreClient::new(address, resolver.clone())?;
         Ok(Self {
-            place,
+            location,
             address: address.clone(),
             credentials_file: credentials_file.to_owned(),
             bucket,
@@ -91,7 +91,7 @@ impl ObjectStore {
         })
     }
 
-    /// Another record beside this one.
+    /// Creates a scratch record with a random key next to this one.
     pub(crate) fn scratch(&self) -> std::io::Result<Self> {
         Ok(Self { key: format!("{}.trial-{}", self.key, hex(&random_tag()?)), ..self.clone() })
     }
@@ -119,19 +119,19 @@ impl ObjectStore {
         Ok(())
     }
 
-    /// Version and content of the object. `None` if there is none.
+    /// Returns the object's `ETag` and content, or `None` if it does not exist.
     pub(crate) async fn read(&self) -> Result<Option<(String, Vec<u8>)>, StorageError> {
         let url = GetObject::new(&self.bucket, Some(&self.session().credentials), &self.key).sign(SIGNATURE);
         let headers = [(CACHE_CONTROL, "no-cache")];
-        let answer = self.send(Method::GET, url.as_str(), &headers, Bytes::new()).await?;
-        match answer.status.as_u16() {
-            200 => Ok(Some((self.etag(&answer)?, answer.body.to_vec()))),
-            404 if answer.is_missing_object() => Ok(None),
-            _ => Err(self.refused(&answer)),
+        let response = self.send(Method::GET, url.as_str(), &headers, Bytes::new()).await?;
+        match response.status.as_u16() {
+            200 => Ok(Some((self.etag(&response)?, response.body.to_vec()))),
+            404 if response.is_missing_object() => Ok(None),
+            _ => Err(self.refused(&response)),
         }
     }
 
-    /// Replaces the object if it still has the version `expected`, or if there is none. Returns the new version.
+    /// Replaces the object if its `ETag` is `expected`; with `None`, only if it does not exist. Returns the new `ETag`.
     pub(crate) async fn replace(
         &self,
         expected: Option<&str>,
@@ -144,22 +144,22 @@ impl ObjectStore {
         let mut action = PutObject::new(&self.bucket, Some(&credentials), &self.key);
         action.headers_mut().insert(condition.0.as_str().to_owned(), condition.1);
         let url = action.sign(SIGNATURE);
-        let answer = self.send(Method::PUT, url.as_str(), &[condition], content.into()).await?;
-        match answer.status.as_u16() {
-            200 | 201 | 204 => Ok(Some(self.etag(&answer)?)),
+        let response = self.send(Method::PUT, url.as_str(), &[condition], content.into()).await?;
+        match response.status.as_u16() {
+            200 | 201 | 204 => Ok(Some(self.etag(&response)?)),
             409 | 412 => Ok(None),
-            // The object whose version was to be replaced is gone.
-            404 if expected.is_some() && answer.is_missing_object() => Ok(None),
-            _ => Err(self.refused(&answer)),
+            // The object that was to be replaced has been deleted.
+            404 if expected.is_some() && response.is_missing_object() => Ok(None),
+            _ => Err(self.refused(&response)),
         }
     }
 
-    /// Removes the object, for a scratch record.
+    /// Deletes the object. Used for scratch records.
     pub(crate) async fn remove(&self) -> Result<(), StorageError> {
         let url =
             DeleteObject::new(&self.bucket, Some(&self.session().credentials), &self.key).sign(SIGNATURE);
-        let answer = self.send(Method::DELETE, url.as_str(), &[], Bytes::new()).await?;
-        if answer.status.is_success() { Ok(()) } else { Err(self.refused(&answer)) }
+        let response = self.send(Method::DELETE, url.as_str(), &[], Bytes::new()).await?;
+        if response.status.is_success() { Ok(()) } else { Err(self.refused(&response)) }
     }
 
     async fn send(
@@ -172,23 +172,23 @@ impl ObjectStore {
         self.session().client.send(method, url, headers, body).await.map_err(|problem| self.failed(problem))
     }
 
-    /// The version in an answer.
-    fn etag(&self, answer: &Answer) -> Result<String, StorageError> {
-        answer
+    /// Extracts the `ETag` from a response.
+    fn etag(&self, response: &Answer) -> Result<String, StorageError> {
+        response
             .etag
             .clone()
-            .ok_or_else(|| self.unsuitable("it answers without an ETag, by which versions are told apart"))
+            .ok_or_else(|| self.unsuitable("the store responds without an ETag to identify the version"))
     }
 
     fn unsuitable(&self, problem: &str) -> StorageError {
-        StorageError::Unsuitable { place: self.place.clone(), problem: problem.to_owned() }
+        StorageError::Unsuitable { location: self.location.clone(), problem: problem.to_owned() }
     }
 
-    fn refused(&self, answer: &Answer) -> StorageError {
-        self.failed(refusal(answer))
+    fn refused(&self, response: &Answer) -> StorageError {
+        self.failed(refusal(response))
     }
 
     fn failed(&self, (problem, remedy): (String, String)) -> StorageError {
-        StorageError::Failed { place: self.place.clone(), problem, remedy }
+        StorageError::Failed { location: self.location.clone(), problem, remedy }
     }
 }

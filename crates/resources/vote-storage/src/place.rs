@@ -1,4 +1,4 @@
-//! Texts that name a place: `dir:/mnt/nas/steadfast`, `s3:https://host/bucket/key` or `disk:/dev/disk/by-id/…`.
+//! Parses locations: `dir:/mnt/nas/steadfast`, `s3:https://host/bucket/key` or `disk:/dev/disk/by-id/…`.
 
 use hyper::Uri;
 use std::fmt;
@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use url::Url;
 
-/// The region of stores that have none, and of those whose place names none.
+/// The region used if the location specifies none, including for stores without regions.
 const DEFAULT_REGION: &str = "us-east-1";
 
 const DIRECTORY_EXAMPLE: &str = "dir:/mnt/nas/steadfast";
 const DISK_EXAMPLE: &str = "disk:/dev/disk/by-id/scsi-36001405";
 const OBJECT_EXAMPLE: &str = "s3:https://s3.eu-central-1.amazonaws.com/bucket/vote?region=eu-central-1";
 
-/// A directory, an object or a disk that can hold the record. `Display` gives the parsed text back.
+/// A directory, object or disk that can store the record. `Display` prints the original text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     text: String,
@@ -36,7 +36,7 @@ pub(crate) struct ObjectAddress {
     pub(crate) bucket: String,
     pub(crate) key: String,
     pub(crate) region: String,
-    /// A PEM file with the only authorities that may vouch for the server. `None`: the system's.
+    /// A PEM file with the only certificates that are trusted for the server. `None` selects the system's CAs.
     pub(crate) authority: Option<PathBuf>,
     /// Requests go to `BUCKET.HOST/KEY` instead of `HOST/BUCKET/KEY`.
     pub(crate) is_virtual_hosted: bool,
@@ -44,27 +44,27 @@ pub(crate) struct ObjectAddress {
     pub(crate) proxy: Option<Uri>,
 }
 
-/// A text that names no place.
+/// A location that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{problem}; write for example {example}")]
+#[error("{problem}; an example of a valid location is {example}")]
 pub struct PlaceError {
-    /// The mistake. Never holds a password that the text had.
+    /// A description of the error. Never contains a password from the input.
     pub problem: String,
-    /// A text that is right.
+    /// An example of a valid location.
     pub example: &'static str,
 }
 
 impl Place {
     /// Parses `dir:/absolute/path`, `disk:/dev/…` or `s3:https://host[:port]/bucket/key[?OPTION&…]`. The options are
-    /// `region=NAME`, `ca=/path.pem`, `style=virtual-hosted` and `proxy=http://host:port`. `http` is accepted too, for a
-    /// server on a private network.
+    /// `region=NAME`, `ca=/path.pem`, `style=virtual-hosted` and `proxy=http://host:port`. `http` is also accepted, for
+    /// a server on a private network.
     ///
     /// # Errors
-    /// [`PlaceError`].
+    /// Returns [`ParseLocationError`] if `text` has none of these forms.
     pub fn parse(text: &str) -> Result<Self, PlaceError> {
         let kind = if let Some(path) = text.strip_prefix("dir:") {
             PlaceKind::Directory(
-                parse_path(path, "folder").map_err(|problem| wrong(problem, DIRECTORY_EXAMPLE))?,
+                parse_path(path, "directory").map_err(|problem| wrong(problem, DIRECTORY_EXAMPLE))?,
             )
         } else if let Some(path) = text.strip_prefix("disk:") {
             PlaceKind::Disk(parse_path(path, "device").map_err(|problem| wrong(problem, DISK_EXAMPLE))?)
@@ -73,9 +73,9 @@ impl Place {
                 parse_object(address).map_err(|problem| wrong(problem, OBJECT_EXAMPLE))?,
             ))
         } else if text.starts_with("http://") || text.starts_with("https://") {
-            return Err(wrong("an object store begins with `s3:`", OBJECT_EXAMPLE));
+            return Err(wrong("an object store location must begin with `s3:`", OBJECT_EXAMPLE));
         } else {
-            return Err(wrong("a place begins with `dir:`, `s3:` or `disk:`", DIRECTORY_EXAMPLE));
+            return Err(wrong("the location must begin with `dir:`, `s3:` or `disk:`", DIRECTORY_EXAMPLE));
         };
         Ok(Self { text: text.to_owned(), kind })
     }
@@ -107,53 +107,53 @@ fn wrong(problem: impl Into<String>, example: &'static str) -> PlaceError {
 
 fn parse_path(path: &str, what: &str) -> Result<PathBuf, String> {
     if path.starts_with("//") {
-        return Err("a share is mounted first, and named by the folder where it is mounted".to_owned());
+        return Err("a network share must be mounted and specified by its mount point".to_owned());
     }
     if !path.starts_with('/') {
-        return Err(format!("the {what} {path:?} is not absolute"));
+        return Err(format!("the {what} path {path:?} is not absolute"));
     }
     if path.chars().any(char::is_control) {
-        return Err(format!("the {what} {path:?} has a control character"));
+        return Err(format!("the {what} path {path:?} contains a control character"));
     }
     Ok(PathBuf::from(path))
 }
 
 fn parse_object(address: &str) -> Result<ObjectAddress, String> {
     let mut url =
-        Url::parse(address).map_err(|error| format!("the address of the store is wrong: {error}"))?;
+        Url::parse(address).map_err(|error| format!("the object store URL is invalid: {error}"))?;
     if !["http", "https"].contains(&url.scheme()) {
-        return Err("`s3:` is followed by https:// or http://".to_owned());
+        return Err("`s3:` must be followed by https:// or http://".to_owned());
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("credentials do not belong into the address, but into a file of their own".to_owned());
+        return Err("the URL must not contain credentials; put them in a credentials file".to_owned());
     }
     if url.fragment().is_some() {
-        return Err("the address has a `#`".to_owned());
+        return Err("the URL must not contain `#`".to_owned());
     }
     let (bucket, key) = parse_object_path(address)?;
-    let [region, authority, style, proxy] = parse_options(&url)?;
+    let [region, ca_file, style, proxy] = parse_options(&url)?;
     let region = parse_region(region)?;
-    let authority = authority.map(|path| parse_certificate_file(path, &url)).transpose()?;
+    let ca_file = ca_file.map(|path| parse_certificate_file(path, &url)).transpose()?;
     let is_virtual_hosted = style.map(|style| check_style(&style, &bucket, &url)).transpose()?.is_some();
     let proxy = proxy.map(|proxy| parse_proxy(&proxy, &url)).transpose()?;
     url.set_path("");
     url.set_query(None);
-    Ok(ObjectAddress { endpoint: url, bucket, key, region, authority, is_virtual_hosted, proxy })
+    Ok(ObjectAddress { endpoint: url, bucket, key, region, authority: ca_file, is_virtual_hosted, proxy })
 }
 
-/// Bucket and key, from the text as it was written: `Url` would already have resolved `..`.
+/// Parses the bucket and key from the original text, because `Url` has already resolved `..`.
 fn parse_object_path(address: &str) -> Result<(String, String), String> {
     let without_options = address.split('?').next().unwrap_or_default();
     let after_scheme = without_options.split_once("://").map_or("", |(_, rest)| rest);
     let path = after_scheme.split_once('/').map_or("", |(_, path)| path);
     let Some((bucket, key)) = path.split_once('/') else {
-        return Err("the address names no bucket and key".to_owned());
+        return Err("the URL must specify a bucket and key".to_owned());
     };
     let plain = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
     for part in path.split('/') {
         if ["", ".", ".."].contains(&part) || !part.chars().all(plain) {
             return Err(format!(
-                "{part:?} cannot be a part of bucket and key, which have letters, digits, `.`, `_` and `-`"
+                "{part:?} is not a valid segment of a bucket name or key; use letters, digits, `.`, `_` and `-`"
             ));
         }
     }
@@ -169,7 +169,7 @@ fn parse_options(url: &Url) -> Result<[Option<String>; 4], String> {
             return Err(format!("the option {name:?} is unknown; the options are {}", NAMES.join(", ")));
         };
         if values[index].replace(value.into_owned()).is_some() {
-            return Err(format!("the option {name:?} is there twice"));
+            return Err(format!("the option {name:?} is specified twice"));
         }
     }
     Ok(values)
@@ -178,17 +178,17 @@ fn parse_options(url: &Url) -> Result<[Option<String>; 4], String> {
 fn parse_region(region: Option<String>) -> Result<String, String> {
     let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
     if region.is_empty() || !region.chars().all(|char| char.is_ascii_alphanumeric() || char == '-') {
-        return Err(format!("{region:?} is no region"));
+        return Err(format!("{region:?} is not a valid region"));
     }
     Ok(region)
 }
 
 fn parse_certificate_file(path: String, store: &Url) -> Result<PathBuf, String> {
     if !Path::new(&path).is_absolute() {
-        return Err(format!("the certificate file {path:?} is not absolute"));
+        return Err(format!("the certificate file path {path:?} is not absolute"));
     }
     if store.scheme() != "https" {
-        return Err("`ca` is for https alone".to_owned());
+        return Err("the `ca` option requires https".to_owned());
     }
     Ok(path.into())
 }
@@ -198,7 +198,7 @@ fn check_style(style: &str, bucket: &str, store: &Url) -> Result<(), String> {
         return Err("the only style is `virtual-hosted`; omit the option for path-style requests".to_owned());
     }
     if store.domain().is_none() {
-        return Err("`style=virtual-hosted` needs a host name, not an IP address".to_owned());
+        return Err("`style=virtual-hosted` requires a host name, not an IP address".to_owned());
     }
     if bucket.contains(|char: char| char == '_' || char.is_ascii_uppercase()) {
         return Err(format!("the bucket {bucket:?} cannot be part of a host name"));
@@ -209,10 +209,10 @@ fn check_style(style: &str, bucket: &str, store: &Url) -> Result<(), String> {
 /// The error never repeats the text, which may contain a password.
 fn parse_proxy(text: &str, store: &Url) -> Result<Uri, String> {
     if store.scheme() != "https" {
-        return Err("`proxy` is for https alone".to_owned());
+        return Err("the `proxy` option requires https".to_owned());
     }
     if text.contains('@') {
-        return Err("a proxy that needs credentials is not supported".to_owned());
+        return Err("a proxy that requires credentials is not supported".to_owned());
     }
     let is_origin =
         |uri: &Uri| uri.scheme_str() == Some("http") && uri.path_and_query().is_none_or(|rest| rest == "/");
@@ -261,35 +261,35 @@ mod tests {
     #[test]
     fn wrong_texts_are_refused_with_the_reason_and_a_right_one() {
         for (text, reason) in [
-            ("", "begins with `dir:`"),
-            ("/mnt/nas", "begins with `dir:`"),
-            ("https://host/bucket/key", "begins with `s3:`"),
+            ("", "must begin with `dir:`"),
+            ("/mnt/nas", "must begin with `dir:`"),
+            ("https://host/bucket/key", "must begin with `s3:`"),
             ("dir:", "not absolute"),
             ("dir:mnt", "not absolute"),
             ("dir://nas/share", "mounted"),
             ("disk:sdb1", "not absolute"),
             ("dir:/mnt/a\nb", "control character"),
-            ("s3:host/bucket/key", "address of the store is wrong"),
+            ("s3:host/bucket/key", "URL is invalid"),
             ("s3:ftp://host/bucket/key", "followed by https://"),
-            ("s3:https://host", "no bucket and key"),
-            ("s3:https://host/bucket", "no bucket and key"),
+            ("s3:https://host", "specify a bucket and key"),
+            ("s3:https://host/bucket", "specify a bucket and key"),
             ("s3:https://host/bucket/", "\"\""),
             ("s3:https://host/bucket/../other/key", "\"..\""),
             ("s3:https://host/bucket/a%2Fb", "\"a%2Fb\""),
-            ("s3:https://höst/bucket/key", "address of the store is wrong"),
+            ("s3:https://höst/bucket/key", "URL is invalid"),
             ("s3:https://host/bucket/key#part", "`#`"),
             ("s3:https://host/bucket/key?zone=a", "\"zone\" is unknown"),
             ("s3:https://host/bucket/key?region=a&region=b", "twice"),
-            ("s3:https://host/bucket/key?region=a/b", "no region"),
+            ("s3:https://host/bucket/key?region=a/b", "not a valid region"),
             ("s3:https://host/bucket/key?ca=s3.pem", "not absolute"),
             ("s3:https://host/bucket/key?style=dns", "only style is `virtual-hosted`"),
-            ("s3:https://10.0.0.7/bucket/key?style=virtual-hosted", "needs a host name"),
+            ("s3:https://10.0.0.7/bucket/key?style=virtual-hosted", "requires a host name"),
             ("s3:https://host/My_Bucket/key?style=virtual-hosted", "cannot be part of a host name"),
             ("s3:https://host/bucket/key?proxy=squid:3128", "http://HOST:PORT"),
             ("s3:https://host/bucket/key?proxy=https://squid", "http://HOST:PORT"),
             ("s3:https://host/bucket/key?proxy=http://squid/path", "http://HOST:PORT"),
-            ("s3:http://host/bucket/key?proxy=http://squid", "https alone"),
-            ("s3:http://host/bucket/key?ca=/s3.pem", "https alone"),
+            ("s3:http://host/bucket/key?proxy=http://squid", "requires https"),
+            ("s3:http://host/bucket/key?ca=/s3.pem", "requires https"),
         ] {
             let error = Place::parse(text).unwrap_err();
             assert!(error.problem.contains(reason), "{text}: {error}");
@@ -314,8 +314,8 @@ mod tests {
             ("style=virtual-hosted", true),
             ("proxy=http://squid:3128", true),
         ] {
-            let place = Place::parse(&format!("s3:https://host/bucket/key?{options}")).unwrap();
-            assert_eq!(place.needs_protocol_3(), is_new, "{options}");
+            let location = Place::parse(&format!("s3:https://host/bucket/key?{options}")).unwrap();
+            assert_eq!(location.needs_protocol_3(), is_new, "{options}");
         }
     }
 }

@@ -1,15 +1,15 @@
-//! The periodic probe of a place that holds a vote: whether this node could write the record now, and how fast.
+//! The periodic probe of a location that stores a vote: whether this node could write the record now, and how fast.
 //!
-//! Reads still succeed on a full or read-only file system, without write permission, and on a disk that another host has
-//! reserved. So the probe writes. It never changes the record or its version, which the other node may have cached: it
-//! writes a temporary file, a scratch object, or the record's block with the content that it already has.
+//! Reads still succeed on a full or read-only file system, without write permission, and on a disk that another host
+//! has reserved, so the probe writes. It never changes the record or its version, which the other node may have cached:
+//! it writes a temporary file, a scratch object, or the record's block with its current content.
 
 use crate::storage::Backend;
 use crate::{StorageError, VoteStorage};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The time that a place takes for a vote.
+/// The latency of a vote at a location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Latency {
     /// A read and a write, on an open connection.
@@ -23,15 +23,15 @@ pub struct Latency {
 pub struct Probe {
     /// The measured times.
     pub latency: Latency,
-    /// The place is one of several partitions of a disk. No partition of such a disk can be reserved.
+    /// Whether the location is one of several partitions of a disk. No partition of such a disk can be reserved.
     pub shares_disk: bool,
 }
 
 impl VoteStorage {
-    /// Tests that this node can write to the place, and measures it. The record stays as it is.
+    /// Tests that this node can write to the location, and measures the latency. The record is not modified.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// Fails if the location cannot be read or written before `deadline`.
     pub async fn probe(&self, deadline: Instant) -> Result<Probe, StorageError> {
         let probe = async {
             let begun = Instant::now();

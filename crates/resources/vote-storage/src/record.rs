@@ -1,57 +1,57 @@
-//! The stored form of a record: a heading, random bytes of its writer, a checksum, and the record itself.
+//! The encoding of a record: a header, a random writer tag, a checksum, and the record itself.
 //!
-//! The random bytes make every stored form unlike all others. So a writer whose answer was lost recognises its own, and
-//! an object store whose versions are hashes of the content never gives one version to two records.
+//! The tag makes every encoded record unique. A writer whose response was lost can therefore recognise its own write,
+//! and an object store that derives versions from content hashes never assigns the same version to two writes.
 
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// The longest record, in bytes.
+/// The maximum size of a record, in bytes.
 pub const RECORD_BYTES_MAX: usize = 4096;
 
-/// The longest stored form, in bytes.
+/// The maximum size of an encoded record, in bytes.
 pub(crate) const STORED_BYTES_MAX: usize = RECORD_BYTES_MAX + OVERHEAD;
 
-/// Name and version of the form. Another version needs another heading.
+/// The name and version of the format. A new format version requires a new header.
 const HEADING: &[u8; 17] = b"steadfast vote 1\n";
 const WRITER_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 32;
 const OVERHEAD: usize = HEADING.len() + WRITER_BYTES + CHECKSUM_BYTES;
 
-/// Random bytes, drawn anew for each change.
+/// Random bytes, generated for each update.
 pub(crate) type WriterTag = [u8; WRITER_BYTES];
 
-/// Draws random bytes from the kernel.
+/// Generates a tag from the kernel's random number generator.
 pub(crate) fn random_tag() -> std::io::Result<WriterTag> {
     let mut tag = WriterTag::default();
-    // Requests of up to 256 bytes are answered in full.
+    // `getrandom` always fills requests of up to 256 bytes completely.
     getrandom(&mut tag, GetRandomFlags::empty())?;
     Ok(tag)
 }
 
-/// A tag in hexadecimal digits, for names.
+/// Formats a tag in hexadecimal, for file and object names.
 pub(crate) fn hex(tag: &WriterTag) -> String {
     tag.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The stored form of a record.
+/// Encodes a record for storage.
 pub(crate) fn encode(tag: &WriterTag, record: &[u8]) -> Vec<u8> {
     let checksum = checksum(tag, record);
     [HEADING.as_slice(), tag, checksum.as_bytes(), record].concat()
 }
 
-/// Tag and record out of their stored form.
+/// Decodes a stored record into its tag and content.
 pub(crate) fn decode(stored: &[u8]) -> Result<(WriterTag, Vec<u8>), &'static str> {
     let Some(rest) = stored.strip_prefix(HEADING) else {
         return Err("it is empty, or was written by another program or version");
     };
     let parts = rest.split_first_chunk::<WRITER_BYTES>();
     let parts = parts.and_then(|(tag, rest)| Some((tag, rest.split_first_chunk::<CHECKSUM_BYTES>()?)));
-    let Some((tag, (stored_checksum, record))) = parts else { return Err("it was cut short") };
+    let Some((tag, (stored_checksum, record))) = parts else { return Err("it is truncated") };
     if record.len() > RECORD_BYTES_MAX {
         return Err("it is too long");
     }
     if checksum(tag, record) != *stored_checksum {
-        return Err("its checksum is wrong");
+        return Err("its checksum does not match");
     }
     Ok((*tag, record.to_vec()))
 }

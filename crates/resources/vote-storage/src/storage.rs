@@ -1,4 +1,4 @@
-//! Reading and changing the record of an open place.
+//! Reads and updates the record at an open location.
 
 use crate::StorageError;
 use crate::directory::{Directory, FileVersion};
@@ -12,45 +12,45 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use tokio::time::{Instant, timeout_at};
 
-/// A state of the record. Each change makes a new one, which no other change ever had.
+/// A version of the record. Each update produces a new, unique version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version(pub(crate) VersionKind);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum VersionKind {
-    /// A file. `None`: there is none.
+    /// A numbered file, or `None` if there is no record.
     File(Option<FileVersion>),
-    /// The `ETag` of an object, with its quotation marks. `None`: there is none.
+    /// The object's `ETag` with its quotation marks, or `None` if there is no record.
     Object(Option<String>),
     /// The whole block, empty or not.
     Block(Vec<u8>),
 }
 
-/// The answer of a read.
+/// The result of a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
-    /// Names this state in [`VoteStorage::replace`].
+    /// The version to pass to [`VoteStorage::replace`].
     pub version: Version,
-    /// The record. `None` if none was ever written.
+    /// The record, or `None` if none has been written.
     pub record: Option<Vec<u8>>,
-    /// Whether the latest [`VoteStorage::replace`] of this value wrote the record. So a change whose answer was lost is
-    /// known to have been made.
+    /// Whether the record was written by the latest [`VoteStorage::replace`] call on this handle. This shows that an
+    /// update was applied even though its response was lost.
     pub is_latest_change: bool,
 }
 
-/// The answer of a change.
+/// The result of a compare-and-swap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Replacement {
-    /// The record was as expected, and is replaced. The new version can be used for the next change.
+    /// The record had the expected version and was replaced. The new version can be used for the next update.
     Replaced(Version),
-    /// The record is another one by now, and stays.
+    /// The record no longer has the expected version and was not modified.
     Changed,
 }
 
-/// An open place with one record.
+/// An open location that stores one record.
 pub struct VoteStorage {
-    /// The place, for errors.
-    pub(crate) place: String,
+    /// The location, for error messages.
+    pub(crate) location: String,
     pub(crate) turns: Turns,
     pub(crate) backend: Backend,
     latest_tag: Mutex<Option<WriterTag>>,
@@ -62,36 +62,36 @@ pub(crate) enum Backend {
     Disk(Disk),
 }
 
-/// Without credentials.
+/// Omits the credentials.
 impl fmt::Debug for VoteStorage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("VoteStorage").field("place", &self.place).finish_non_exhaustive()
+        f.debug_struct("VoteStorage").field("location", &self.location).finish_non_exhaustive()
     }
 }
 
 impl Place {
-    /// Opens the place, without asking it anything yet. `credentials` is the file with the keys of an object store: mode
-    /// 0600, owned by the user of this process, with the lines `access_key = …` and `secret_key = …`. A directory needs
-    /// none.
+    /// Opens the location without accessing it. `credentials` is the key file of an object store. It must have mode
+    /// 0600, be owned by the user of this process, and contain the lines `access_key = …` and `secret_key = …`. A
+    /// directory or disk needs no credentials.
     ///
     /// # Errors
-    /// [`StorageError::Failed`], if a file on this node or a thread is not to be had.
+    /// Returns [`StorageError::Failed`] if a local file cannot be used or the worker thread cannot be started.
     pub fn open(&self, credentials: Option<&Path>) -> Result<VoteStorage, StorageError> {
-        let failed = |(problem, remedy)| StorageError::Failed { place: self.to_string(), problem, remedy };
+        let failed = |(problem, remedy)| StorageError::Failed { location: self.to_string(), problem, remedy };
         let backend = match &self.kind {
             PlaceKind::Directory(path) => {
                 let directory = Directory::new(self.to_string(), path).map_err(|error| {
-                    failed((format!("cannot start a thread: {error}"), "check `ulimit -u`".to_owned()))
+                    failed((format!("cannot start a thread ({error})"), "check `ulimit -u`".to_owned()))
                 })?;
                 Backend::Directory(directory)
             }
             PlaceKind::Disk(path) => Backend::Disk(Disk::new(self.to_string(), path).map_err(|error| {
-                failed((format!("cannot start a thread: {error}"), "check `ulimit -u`".to_owned()))
+                failed((format!("cannot start a thread ({error})"), "check `ulimit -u`".to_owned()))
             })?),
             PlaceKind::Object(address) => {
                 let credentials = credentials.ok_or_else(|| {
-                    let remedy = "name a file with the lines `access_key = …` and `secret_key = …`";
-                    failed(("an object store needs credentials".to_owned(), remedy.to_owned()))
+                    let remedy = "specify a file with the lines `access_key = …` and `secret_key = …`";
+                    failed(("an object store requires credentials".to_owned(), remedy.to_owned()))
                 })?;
                 Backend::Object(Box::new(
                     ObjectStore::new(self.to_string(), address, credentials).map_err(failed)?,
@@ -103,8 +103,8 @@ impl Place {
 }
 
 impl VoteStorage {
-    pub(crate) fn new(place: String, turns: Turns, backend: Backend) -> Self {
-        Self { place, turns, backend, latest_tag: Mutex::new(None) }
+    pub(crate) fn new(location: String, turns: Turns, backend: Backend) -> Self {
+        Self { location, turns, backend, latest_tag: Mutex::new(None) }
     }
 
     /// Reads the credentials file of an object store again, so that rotated keys are used before the old ones expire.
@@ -119,7 +119,7 @@ impl VoteStorage {
         }
     }
 
-    /// Closes the connections to an object store and reads the trusted certificates again, for use after a failed access.
+    /// Closes the connections to an object store and reloads the trusted certificates. Call it after a failed access.
     /// Blocks on the local file system.
     ///
     /// # Errors
@@ -131,20 +131,20 @@ impl VoteStorage {
         }
     }
 
-    /// Reads the record, in an access that begins now.
+    /// Reads the record. The access always starts after this call; an earlier result is never reused.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// Fails if the location cannot be read before `deadline`, or if the record is damaged.
     pub async fn read(&self, deadline: Instant) -> Result<Found, StorageError> {
         let read = async {
-            let turn = self.turn().await?;
+            let permit = self.turn().await?;
             match &self.backend {
                 Backend::Directory(directory) => {
-                    let (version, content) = directory.read(turn).await?.unzip();
+                    let (version, content) = directory.read(permit).await?.unzip();
                     Ok((VersionKind::File(version), content))
                 }
                 Backend::Disk(disk) => {
-                    let (block, content) = disk.read(turn).await?;
+                    let (block, content) = disk.read(permit).await?;
                     Ok((VersionKind::Block(block), content))
                 }
                 Backend::Object(store) => {
@@ -156,7 +156,7 @@ impl VoteStorage {
         let (version, content) = self.until(deadline, read).await?;
         let decoded = content.map(|content| decode(&content)).transpose();
         let decoded = decoded.map_err(|problem| StorageError::Damaged {
-            place: self.place.clone(),
+            location: self.location.clone(),
             problem: problem.to_owned(),
         })?;
         let latest = *self.latest_tag.lock().unwrap_or_else(PoisonError::into_inner);
@@ -167,12 +167,13 @@ impl VoteStorage {
 
     /// Replaces the record if it still has the version `expected`.
     ///
-    /// After [`Replacement::Changed`] and after an error, read again: [`Found::is_latest_change`] tells whether this change
-    /// was made. (A proxy that repeats a request makes a store answer "changed" to a change that it has made.) A request that
-    /// was given up at its deadline can still reach an object store after that read. It changes only the version `expected`.
+    /// After [`ReplaceOutcome::Conflict`] or an error, read again: [`RecordSnapshot::is_own_write`] shows whether this
+    /// update was applied. (If a proxy retries a request, the store reports a conflict for an update that it applied.)
+    /// A request abandoned at its deadline can still reach an object store after that read, but it can replace only the
+    /// version `expected`.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// Fails if the record is too large, or if the location cannot be written before `deadline`.
     pub async fn replace(
         &self,
         expected: &Version,
@@ -180,17 +181,17 @@ impl VoteStorage {
         deadline: Instant,
     ) -> Result<Replacement, StorageError> {
         if record.len() > RECORD_BYTES_MAX {
-            let problem = format!("a record of {} bytes is too long", record.len());
-            return Err(self.failed(problem, format!("write {RECORD_BYTES_MAX} bytes at most")));
+            let problem = format!("a record of {} bytes is too large", record.len());
+            return Err(self.failed(problem, format!("write at most {RECORD_BYTES_MAX} bytes")));
         }
         let tag = random_tag().map_err(|error| self.no_random_bytes(&error))?;
         let content = encode(&tag, record);
         let replace = async {
-            let turn = self.turn().await?;
+            let permit = self.turn().await?;
             *self.latest_tag.lock().unwrap_or_else(PoisonError::into_inner) = Some(tag);
             match (&self.backend, &expected.0) {
                 (Backend::Directory(directory), VersionKind::File(current)) => {
-                    let version = directory.replace(turn, *current, content, deadline).await?;
+                    let version = directory.replace(permit, *current, content, deadline).await?;
                     Ok(version.map(|version| VersionKind::File(Some(version))))
                 }
                 (Backend::Object(store), VersionKind::Object(etag)) => {
@@ -198,10 +199,10 @@ impl VoteStorage {
                     Ok(etag.map(|etag| VersionKind::Object(Some(etag))))
                 }
                 (Backend::Disk(disk), VersionKind::Block(block)) => {
-                    let block = disk.replace(turn, block.clone(), content).await?;
+                    let block = disk.replace(permit, block.clone(), content).await?;
                     Ok(block.map(VersionKind::Block))
                 }
-                // A version of another place is not the present one of this place.
+                // A version from another kind of location cannot be the current version of this one.
                 _ => Ok(None),
             }
         };
@@ -210,7 +211,7 @@ impl VoteStorage {
     }
 
     pub(crate) async fn turn(&self) -> Result<Turn, StorageError> {
-        self.turns.take().await.ok_or_else(|| StorageError::Busy { place: self.place.clone() })
+        self.turns.take().await.ok_or_else(|| StorageError::Busy { location: self.location.clone() })
     }
 
     pub(crate) async fn until<T>(
@@ -218,18 +219,18 @@ impl VoteStorage {
         deadline: Instant,
         access: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
-        let late = |_| Err(StorageError::TimedOut { place: self.place.clone() });
-        timeout_at(deadline, access).await.unwrap_or_else(late)
+        let timed_out = |_| Err(StorageError::TimedOut { location: self.location.clone() });
+        timeout_at(deadline, access).await.unwrap_or_else(timed_out)
     }
 
     pub(crate) fn no_random_bytes(&self, error: &std::io::Error) -> StorageError {
         self.failed(
-            format!("the kernel gave no random bytes: {error}"),
-            "look at its messages: dmesg".to_owned(),
+            format!("cannot get random bytes from the kernel ({error})"),
+            "check the kernel log with `dmesg`".to_owned(),
         )
     }
 
     fn failed(&self, problem: String, remedy: String) -> StorageError {
-        StorageError::Failed { place: self.place.clone(), problem, remedy }
+        StorageError::Failed { location: self.location.clone(), problem, remedy }
     }
 }

@@ -1,4 +1,4 @@
-//! Trying a place out before it gets a vote: whether it keeps changes apart, and how long they take.
+//! Tests a location before it becomes the tiebreaker: whether compare-and-swap works there, and how long it takes.
 
 use crate::storage::Backend;
 use crate::turns::Turns;
@@ -6,10 +6,10 @@ use crate::{Replacement, StorageError, Version, VoteStorage};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// So often everything is tried.
+/// The number of times that each test is repeated.
 const ROUNDS: usize = 5;
 
-/// The time that a place needs for a vote: a read and the change that follows it.
+/// The measured latency of a vote: a read and the update that follows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trial {
     /// The slowest of 5, in milliseconds, rounded up.
@@ -21,12 +21,13 @@ pub struct Trial {
 }
 
 impl VoteStorage {
-    /// Proves five times, in a scratch record beside the real one, that of two changes to one version exactly one
-    /// succeeds, that a change to an old version is refused, and that a read finds the newest record. The scratch record is
-    /// removed, unless the deadline comes first: then a file is removed after a day, and an object (`KEY.trial-…`) stays.
+    /// Verifies five times, on a scratch record, that exactly one of two updates of the same version succeeds, that an
+    /// update of a stale version is rejected, and that a read returns the newest record. The scratch record is removed
+    /// unless the deadline expires first. In that case a file is removed after a day, and an object (`KEY.trial-…`)
+    /// remains.
     ///
     /// # Errors
-    /// [`StorageError::Unsuitable`] with the reason if the place breaks a rule, or else as for a read.
+    /// Returns [`StorageError::Unsuitable`] with the reason if a test fails. Other errors are the same as for a read.
     pub async fn try_out(&self, deadline: Instant) -> Result<Trial, StorageError> {
         self.until(deadline, self.prepare_trial()).await?;
         let scratch = self.scratch()?;
@@ -49,8 +50,8 @@ impl VoteStorage {
             Backend::Directory(_) => Ok(()),
             Backend::Disk(disk) => match disk.probe(self.turn().await?).await? {
                 true => Err(self.unsuitable(
-                    "its disk has other partitions; a SCSI reservation covers a whole disk, so the vote needs a disk \
-                     of its own",
+                    "the disk has other partitions; a SCSI reservation covers a whole disk, so the disk witness \
+                     requires a dedicated disk",
                 )),
                 false => Ok(()),
             },
@@ -59,7 +60,7 @@ impl VoteStorage {
                 let rewritten = scratch.time_rewrite().await;
                 let removed = scratch.remove().await;
                 match rewritten {
-                    // The rounds of the trial name the broken rule more precisely.
+                    // The rounds of the trial report the violated requirement more precisely.
                     Ok(_) | Err(StorageError::Unsuitable { .. }) => removed,
                     Err(error) => Err(error),
                 }
@@ -78,15 +79,15 @@ impl VoteStorage {
         Ok(times)
     }
 
-    /// An empty record beside this one.
+    /// Creates a scratch record next to this one.
     fn scratch(&self) -> Result<VoteStorage, StorageError> {
-        let (turns, backend) = match &self.backend {
+        let (limiter, backend) = match &self.backend {
             Backend::Directory(directory) => {
                 (self.turns.shared_with_scratch(), directory.scratch().map(Backend::Directory))
             }
             Backend::Disk(disk) => {
                 let scratch = VoteStorage::new(
-                    self.place.clone(),
+                    self.location.clone(),
                     self.turns.shared_with_scratch(),
                     Backend::Disk(disk.scratch()),
                 );
@@ -97,15 +98,15 @@ impl VoteStorage {
             }
         };
         let backend = backend.map_err(|error| self.no_random_bytes(&error))?;
-        Ok(VoteStorage::new(self.place.clone(), turns, backend))
+        Ok(VoteStorage::new(self.location.clone(), limiter, backend))
     }
 
     async fn remove(&self) -> Result<(), StorageError> {
-        let turn = self.turn().await?;
+        let permit = self.turn().await?;
         match &self.backend {
-            Backend::Directory(directory) => directory.remove(turn).await,
+            Backend::Directory(directory) => directory.remove(permit).await,
             Backend::Object(store) => store.remove().await,
-            Backend::Disk(disk) => disk.remove(turn).await,
+            Backend::Disk(disk) => disk.remove(permit).await,
         }
     }
 
@@ -115,7 +116,7 @@ impl VoteStorage {
             let begun = Instant::now();
             let old = self.read(deadline).await?.version;
             let Replacement::Replaced(current) = self.replace(&old, b"first", deadline).await? else {
-                return Err(self.unsuitable("it refused a change that nobody else was making"));
+                return Err(self.unsuitable("an update was rejected although there was no other writer"));
             };
             times.push(begun.elapsed());
             self.check_old_version(&old, deadline).await?;
@@ -129,39 +130,39 @@ impl VoteStorage {
             return Ok(());
         }
         let condition = match &self.backend {
-            Backend::Directory(_) => "it gave a name that existed to another file",
-            Backend::Disk(_) => "it wrote over a block that had changed since it was read",
+            Backend::Directory(_) => "the file system let a new hard link replace an existing file",
+            Backend::Disk(_) => "the disk overwrote a block that had changed since it was read",
             Backend::Object(_) => {
-                "it ignores If-Match or If-None-Match, and so let a change overwrite a newer record"
+                "the store ignores If-Match or If-None-Match, so a stale update overwrote a newer record"
             }
         };
         Err(self.unsuitable(condition))
     }
 
-    /// Makes two changes to `current` at the same time, and reads the record of the one that succeeded.
+    /// Makes two concurrent updates of `current`, and verifies that a read returns the one that succeeded.
     async fn check_simultaneous_changes(
         &self,
         current: &Version,
         deadline: Instant,
     ) -> Result<(), StorageError> {
-        let (one, other) =
+        let (first, second) =
             tokio::join!(self.replace(current, b"one", deadline), self.replace(current, b"other", deadline));
-        let (version, record) = match (one?, other?) {
+        let (version, record) = match (first?, second?) {
             (Replacement::Replaced(version), Replacement::Changed) => (version, b"one".as_slice()),
             (Replacement::Changed, Replacement::Replaced(version)) => (version, b"other".as_slice()),
             (Replacement::Changed, Replacement::Changed) => {
-                return Err(self.unsuitable("of two changes at the same time it refused both"));
+                return Err(self.unsuitable("two concurrent updates were both rejected"));
             }
-            _ => return Err(self.unsuitable("of two changes at the same time it accepted both")),
+            _ => return Err(self.unsuitable("two concurrent updates were both accepted")),
         };
         let found = self.read(deadline).await?;
         if found.version != version || found.record.as_deref() != Some(record) {
-            return Err(self.unsuitable("after a change it still gave the record from before"));
+            return Err(self.unsuitable("a read after an update returned a stale record"));
         }
         Ok(())
     }
 
     fn unsuitable(&self, problem: &str) -> StorageError {
-        StorageError::Unsuitable { place: self.place.clone(), problem: problem.to_owned() }
+        StorageError::Unsuitable { location: self.location.clone(), problem: problem.to_owned() }
     }
 }

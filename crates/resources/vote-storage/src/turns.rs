@@ -1,9 +1,9 @@
-//! A bound for the accesses to one place: one is under way, and one waits for it.
+//! Limits concurrent accesses to one location: one is in progress, and one more can be queued.
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The right to one access. It moves to whoever carries the access out, and ends with it.
+/// The permit for one access. It moves to the thread that performs the access, and is released on completion.
 pub(crate) type Turn = OwnedSemaphorePermit;
 
 #[derive(Debug)]
@@ -13,25 +13,25 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
-    /// For the accesses to one place.
+    /// Creates the limiter for a location.
     pub(crate) fn one_at_a_time() -> Self {
         Self { access: Arc::new(Semaphore::new(1)), waiting: Semaphore::new(1) }
     }
 
-    /// For a scratch record whose accesses are carried out by the same thread as those of `self`.
+    /// Creates the limiter for a scratch record that uses the same worker thread as `self`.
     pub(crate) fn shared_with_scratch(&self) -> Self {
         Self { access: self.access.clone(), waiting: Semaphore::new(2) }
     }
 
-    /// For a scratch record that is changed twice at the same time.
+    /// Creates the limiter for a scratch record that receives two concurrent updates.
     pub(crate) fn two_at_a_time() -> Self {
         Self { access: Arc::new(Semaphore::new(2)), waiting: Semaphore::new(0) }
     }
 
-    /// Waits for the access under way. `None` at once if another one waits already.
+    /// Waits for the access in progress to complete. Returns `None` immediately if the queue is full.
     pub(crate) async fn take(&self) -> Option<Turn> {
-        if let Ok(turn) = self.access.clone().try_acquire_owned() {
-            return Some(turn);
+        if let Ok(permit) = self.access.clone().try_acquire_owned() {
+            return Some(permit);
         }
         let _waits = self.waiting.try_acquire().ok()?;
         self.access.clone().acquire_owned().await.ok()
@@ -44,24 +44,24 @@ mod tests {
 
     #[tokio::test]
     async fn the_third_is_turned_away_until_the_first_has_ended_or_the_second_given_up() {
-        let turns = Turns::one_at_a_time();
-        let first = turns.take().await.unwrap();
+        let limiter = Turns::one_at_a_time();
+        let first = limiter.take().await.unwrap();
         {
-            let mut second = std::pin::pin!(turns.take());
-            assert!(futures_poll(second.as_mut()).await.is_none(), "it waits");
-            assert!(turns.take().await.is_none());
+            let mut second = std::pin::pin!(limiter.take());
+            assert!(futures_poll(second.as_mut()).await.is_none(), "the second access is queued");
+            assert!(limiter.take().await.is_none());
             drop(first);
             assert!(second.await.is_some());
         }
-        let _first = turns.take().await.unwrap();
+        let _first = limiter.take().await.unwrap();
         {
-            let mut gives_up = std::pin::pin!(turns.take());
-            assert!(futures_poll(gives_up.as_mut()).await.is_none());
+            let mut cancelled = std::pin::pin!(limiter.take());
+            assert!(futures_poll(cancelled.as_mut()).await.is_none());
         }
-        let mut second = std::pin::pin!(turns.take());
+        let mut second = std::pin::pin!(limiter.take());
         assert!(
             futures_poll(second.as_mut()).await.is_none(),
-            "it waits in the place of the one that gave up"
+            "the cancelled access has freed its queue slot"
         );
     }
 

@@ -1,11 +1,11 @@
-//! The one thread that touches a place's files or disk, because an access to a server that is gone can hang for ever.
+//! A dedicated thread for a location's file or disk I/O, which can hang indefinitely if the server is unreachable.
 
 use std::sync::mpsc::{Sender, channel};
 use tokio::sync::oneshot;
 
 type Task = Box<dyn FnOnce() + Send>;
 
-/// A thread that carries out one task after the other. It ends when this is dropped, after the task under way.
+/// A thread that runs tasks sequentially. After this handle is dropped, the thread finishes its tasks and exits.
 #[derive(Debug)]
 pub(crate) struct FileWorker(Sender<Task>);
 
@@ -17,14 +17,14 @@ impl FileWorker {
         Ok(Self(sender))
     }
 
-    /// Queues a task. The answer comes when the task is done, also to nobody.
+    /// Queues a task and returns a receiver for its result. The task runs even if the receiver is dropped.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         task: impl FnOnce() -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
-        let (answer, receiver) = oneshot::channel();
-        // If the thread has ended, `answer` is dropped with the task, which the receiver notices.
-        let _ = self.0.send(Box::new(move || drop(answer.send(task()))));
+        let (sender, receiver) = oneshot::channel();
+        // If the thread has exited, `sender` is dropped with the task, and the receiver gets an error.
+        let _ = self.0.send(Box::new(move || drop(sender.send(task()))));
         receiver
     }
 }

@@ -1,4 +1,4 @@
-//! Single steps on the files of one folder. All names are relative to the folder as it was opened.
+//! Basic operations on the files in one directory. All names are relative to the open directory descriptor.
 
 use super::FolderProblem;
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, fsync, linkat, openat, statat, unlinkat};
@@ -8,7 +8,7 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-/// A folder, opened for one access: a client of NFS asks its server for changes whenever a folder is opened.
+/// A directory opened for a single access. An NFS client revalidates its cache whenever a directory is opened.
 pub(super) struct OpenFolder(OwnedFd);
 
 impl OpenFolder {
@@ -17,18 +17,18 @@ impl OpenFolder {
         openat(CWD, path, flags, Mode::empty()).map(Self).map_err(|errno| FolderProblem::new("open", errno))
     }
 
-    /// Opens a file for reading, never through a link, and without waiting for the other end of a pipe.
+    /// Opens a file for reading, without following symbolic links or blocking on a FIFO.
     fn open_file(&self, name: &str) -> Result<Option<OwnedFd>, FolderProblem> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         found(openat(&self.0, name, flags, Mode::empty()), "read a file in")
     }
 
-    /// Whether a file exists. It is opened, because a client of NFS may answer anything less out of its cache.
+    /// Whether a file exists. The file is opened, because an NFS client may serve a mere `stat` from its cache.
     pub(super) fn has(&self, name: &str) -> Result<bool, FolderProblem> {
         Ok(self.open_file(name)?.is_some())
     }
 
-    /// Reads a file, of a longer one `bytes_max` and one more. `None` if it does not exist.
+    /// Reads at most `bytes_max + 1` bytes of a file. Returns `None` if it does not exist.
     pub(super) fn read(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, FolderProblem> {
         let Some(file) = self.open_file(name)? else { return Ok(None) };
         let mut content = Vec::new();
@@ -37,7 +37,7 @@ impl OpenFolder {
         Ok(Some(content))
     }
 
-    /// Writes a new file and has it survive a power cut.
+    /// Creates a file and syncs its content to stable storage.
     pub(super) fn write(&self, name: &str, content: &[u8]) -> Result<(), FolderProblem> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = openat(&self.0, name, flags, Mode::from_raw_mode(0o644));
@@ -46,10 +46,10 @@ impl OpenFolder {
         written.map_err(|error| FolderProblem::from_io("write to", &error))
     }
 
-    /// Gives a file a second name, unless that exists: then the error is `EXIST`.
+    /// Creates a hard link. Fails with `EEXIST` if `to` already exists.
     ///
-    /// Renaming without replacing is no substitute where there are no links: the Linux client of SMB only looks itself
-    /// whether the name exists, and has the server replace a file that came into being since.
+    /// `RENAME_NOREPLACE` is not a safe fallback on file systems without hard links: the Linux SMB client checks for
+    /// the name itself, and then lets the server replace a file that was created after the check.
     pub(super) fn link(&self, from: &str, to: &str) -> Result<(), FolderProblem> {
         let linked = linkat(&self.0, from, &self.0, to, AtFlags::empty());
         linked.map_err(|errno| match errno {
@@ -58,10 +58,10 @@ impl OpenFolder {
         })
     }
 
-    /// Has the names survive a power cut.
+    /// Syncs the directory entries to stable storage.
     pub(super) fn sync(&self) -> Result<(), FolderProblem> {
         match fsync(&self.0) {
-            // Some network file systems write names at once, and have nothing to sync.
+            // Some network file systems write directory entries synchronously and have nothing to sync.
             Ok(()) | Err(Errno::INVAL | Errno::OPNOTSUPP) => Ok(()),
             Err(errno) => Err(FolderProblem::new("write to", errno)),
         }
@@ -72,13 +72,13 @@ impl OpenFolder {
         found(unlinkat(&self.0, name, AtFlags::empty()), "remove a file from").map(drop)
     }
 
-    /// When a file was written, in seconds by the file server's clock. `None` if it does not exist.
+    /// A file's modification time, in seconds by the file server's clock. Returns `None` if it does not exist.
     pub(super) fn modified(&self, name: &str) -> Result<Option<i64>, FolderProblem> {
         let status = found(statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW), "read a file in")?;
         Ok(status.map(|status| status.st_mtime))
     }
 
-    /// The names of all files, as the client knows them: perhaps not the newest ones.
+    /// Lists the file names. The client may serve them from its cache, so the newest files can be missing.
     pub(super) fn names(&self) -> Result<Vec<String>, FolderProblem> {
         let list = || -> Result<Vec<String>, Errno> {
             let entries = Dir::read_from(&self.0)?;
@@ -88,10 +88,10 @@ impl OpenFolder {
     }
 }
 
-fn found<T>(result: Result<T, Errno>, doing: &'static str) -> Result<Option<T>, FolderProblem> {
+fn found<T>(result: Result<T, Errno>, operation: &'static str) -> Result<Option<T>, FolderProblem> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(Errno::NOENT) => Ok(None),
-        Err(errno) => Err(FolderProblem::new(doing, errno)),
+        Err(errno) => Err(FolderProblem::new(operation, errno)),
     }
 }

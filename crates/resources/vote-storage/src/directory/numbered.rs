@@ -1,4 +1,4 @@
-//! The states of a record as numbered files: reading the newest, adding the next, removing the oldest.
+//! The versions of a record as numbered files: reading the newest, adding the next, and removing the oldest.
 
 use super::FolderProblem;
 use super::files::OpenFolder;
@@ -7,37 +7,37 @@ use rustix::io::Errno;
 use std::path::PathBuf;
 use std::time::Instant;
 
-/// So many of the newest files are never removed.
+/// The number of newest files that are never removed.
 const FILES_KEPT: u64 = 1000;
 
-/// Younger files are never removed, in seconds.
+/// The minimum age of a file before it is removed, in seconds.
 const SECONDS_KEPT: i64 = 24 * 60 * 60;
 
-/// After so many numbers found one by one, the folder is listed.
+/// The number of consecutive successful lookups after which the directory is listed to skip ahead.
 const STEPS_BEFORE_LISTING: u32 = 16;
 
-/// A file that has no number yet begins so.
+/// The prefix of a temporary file that has no number yet.
 const UNPUBLISHED: &str = "vote-new-";
 
-/// The files of the record itself begin so.
+/// The prefix of the vote record's files.
 pub(super) const RECORD: &str = "vote-";
 
-/// The files of scratch records begin so.
+/// The prefix of the files of scratch records.
 pub(super) const TRIAL: &str = "vote-trial-";
 
-/// The states of one record in a folder.
+/// The versions of one record in a directory.
 #[derive(Debug)]
 pub(crate) struct NumberedFiles {
     path: PathBuf,
-    /// The beginning of the files' names.
+    /// The file name prefix.
     prefix: String,
-    /// The highest number that was seen. 0: none yet.
+    /// The highest number seen so far, or 0 if none.
     newest: u64,
-    /// The lowest number that may still exist, once the folder was listed for it.
+    /// The lowest number that may still exist. `None` until a directory listing has determined it.
     oldest: Option<u64>,
 }
 
-/// A state. Its hash tells it from a file of the same number in a folder that was emptied or restored since.
+/// A version. The hash distinguishes it from a file with the same number after the directory was emptied or restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileVersion {
     pub(super) number: u64,
@@ -65,17 +65,17 @@ impl NumberedFiles {
         digits.parse().ok().filter(|_| is_number)
     }
 
-    /// Reads the newest state. `None` if there is none.
+    /// Reads the newest version. Returns `None` if there is no record.
     pub(crate) fn read(&mut self) -> Result<Option<(FileVersion, Vec<u8>)>, FolderProblem> {
-        let folder = OpenFolder::open(&self.path)?;
-        // A known number may be gone: after a day without reads, or because somebody emptied the folder.
+        let dir = OpenFolder::open(&self.path)?;
+        // The cached number may no longer exist: after a day without reads, or if the directory was emptied.
         for _ in 0..3 {
-            self.find_newest(&folder)?;
+            self.find_newest(&dir)?;
             if self.newest == 0 {
                 return Ok(None);
             }
-            // Read after the next number was found free: if that one had been removed, this one would be gone too.
-            if let Some(content) = folder.read(&self.name(self.newest), STORED_BYTES_MAX)? {
+            // Read only after the next number was found free: had that file been removed, this one would be gone too.
+            if let Some(content) = dir.read(&self.name(self.newest), STORED_BYTES_MAX)? {
                 return Ok(Some((FileVersion::new(self.newest, &content), content)));
             }
             self.newest = 0;
@@ -83,35 +83,35 @@ impl NumberedFiles {
         Err(FolderProblem::new("read", Errno::AGAIN))
     }
 
-    /// Raises `newest` to the highest number that exists.
-    fn find_newest(&mut self, folder: &OpenFolder) -> Result<(), FolderProblem> {
+    /// Advances `newest` to the highest existing number.
+    fn find_newest(&mut self, dir: &OpenFolder) -> Result<(), FolderProblem> {
         if self.newest == 0 {
-            self.newest = self.highest_listed(folder)?;
+            self.newest = self.highest_listed(dir)?;
         }
         let mut steps = 0;
         while let Some(next) = self.newest.checked_add(1) {
-            if !folder.has(&self.name(next))? {
+            if !dir.has(&self.name(next))? {
                 break;
             }
             self.newest = next;
             steps += 1;
             if steps % STEPS_BEFORE_LISTING == 0 {
-                self.newest = self.highest_listed(folder)?.max(next);
+                self.newest = self.highest_listed(dir)?.max(next);
             }
         }
         Ok(())
     }
 
-    fn numbers(&self, folder: &OpenFolder) -> Result<Vec<u64>, FolderProblem> {
-        Ok(folder.names()?.iter().filter_map(|name| self.number(name)).collect())
+    fn numbers(&self, dir: &OpenFolder) -> Result<Vec<u64>, FolderProblem> {
+        Ok(dir.names()?.iter().filter_map(|name| self.number(name)).collect())
     }
 
-    fn highest_listed(&self, folder: &OpenFolder) -> Result<u64, FolderProblem> {
-        Ok(self.numbers(folder)?.into_iter().max().unwrap_or(0))
+    fn highest_listed(&self, dir: &OpenFolder) -> Result<u64, FolderProblem> {
+        Ok(self.numbers(dir)?.into_iter().max().unwrap_or(0))
     }
 
-    /// Makes `content` the state after `current`, and returns its version; `None` if `current` is not the newest. After
-    /// `deadline` nothing is published any more.
+    /// Writes `content` as the successor of `current` and returns its version, or `None` if `current` is not the newest
+    /// version. Nothing is published after `deadline`.
     pub(crate) fn replace(
         &mut self,
         current: Option<FileVersion>,
@@ -119,86 +119,86 @@ impl NumberedFiles {
         deadline: Instant,
     ) -> Result<Option<FileVersion>, FolderProblem> {
         let Some(next) = current.map_or(0, |current| current.number).checked_add(1) else { return Ok(None) };
-        let folder = OpenFolder::open(&self.path)?;
+        let dir = OpenFolder::open(&self.path)?;
         let unpublished = unpublished_name()?;
-        let replaced = folder.write(&unpublished, content).and_then(|()| {
+        let replaced = dir.write(&unpublished, content).and_then(|()| {
             if Instant::now() >= deadline {
                 return Err(FolderProblem::new("write to", Errno::TIMEDOUT));
             }
-            self.publish(&folder, &unpublished, next, content)
+            self.publish(&dir, &unpublished, next, content)
         });
-        // It has its number as a second name now, or no use. One that stays is removed a day later.
-        let _ = folder.remove(&unpublished);
+        // The temporary name is no longer needed either way. If this fails, the file is removed a day later.
+        let _ = dir.remove(&unpublished);
         if !replaced? {
             return Ok(None);
         }
-        if !self.was_newest(&folder, current)? {
-            folder.remove(&self.name(next))?;
+        if !self.was_newest(&dir, current)? {
+            dir.remove(&self.name(next))?;
             return Ok(None);
         }
         self.newest = self.newest.max(next);
         Ok(Some(FileVersion::new(next, content)))
     }
 
-    /// Reads the newest state, then writes, links and syncs a copy of it under temporary names, as a change does.
+    /// Reads the newest version, then writes, links and syncs a copy of it under temporary names, as an update does.
     pub(crate) fn probe(&mut self) -> Result<(), FolderProblem> {
         // An empty file would fit on a full file system.
         let content = self.read()?.map_or_else(|| vec![0], |(_, content)| content);
-        let folder = OpenFolder::open(&self.path)?;
+        let dir = OpenFolder::open(&self.path)?;
         let (file, link) = (unpublished_name()?, unpublished_name()?);
-        let written = folder
+        let written = dir
             .write(&file, &content)
-            .and_then(|()| folder.link(&file, &link))
-            .and_then(|()| folder.sync());
+            .and_then(|()| dir.link(&file, &link))
+            .and_then(|()| dir.sync());
         // A file that is left behind is removed a day later.
-        let _ = (folder.remove(&file), folder.remove(&link));
+        let _ = (dir.remove(&file), dir.remove(&link));
         written
     }
 
-    /// Gives a written file its number. False if the number belongs to another file.
+    /// Links a temporary file to its numbered name. Returns `false` if another file already has that name.
     fn publish(
         &self,
-        folder: &OpenFolder,
+        dir: &OpenFolder,
         unpublished: &str,
         number: u64,
         content: &[u8],
     ) -> Result<bool, FolderProblem> {
         let name = self.name(number);
-        if let Err(problem) = folder.link(unpublished, &name) {
-            // A client that repeats a request whose answer was lost is told that the name exists: it is its own.
-            let is_own = folder.read(&name, STORED_BYTES_MAX)?.is_some_and(|found| found == content);
+        if let Err(problem) = dir.link(unpublished, &name) {
+            // If the client retransmits a request whose response was lost, it gets `EEXIST` for its own link.
+            let is_own = dir.read(&name, STORED_BYTES_MAX)?.is_some_and(|found| found == content);
             if !is_own {
                 return if problem.errno == Errno::EXIST { Ok(false) } else { Err(problem) };
             }
         }
-        folder.sync()?;
+        dir.sync()?;
         Ok(true)
     }
 
-    /// Whether `current` was the newest state before the next number was taken. It was not if the next number had been
-    /// taken and removed before, because then `current` was removed too.
-    fn was_newest(&self, folder: &OpenFolder, current: Option<FileVersion>) -> Result<bool, FolderProblem> {
+    /// Whether `current` was the newest version before the next number was claimed. If that number had been used and
+    /// removed earlier, `current` has been removed too, and the result is `false`.
+    fn was_newest(&self, dir: &OpenFolder, current: Option<FileVersion>) -> Result<bool, FolderProblem> {
         if let Some(current) = current {
-            let found = folder.read(&self.name(current.number), STORED_BYTES_MAX)?;
+            let found = dir.read(&self.name(current.number), STORED_BYTES_MAX)?;
             return Ok(found.is_some_and(|content| FileVersion::new(current.number, &content) == current));
         }
-        let second = self.numbers(folder)?.into_iter().filter(|number| *number > 1).min();
+        let second = self.numbers(dir)?.into_iter().filter(|number| *number > 1).min();
         Ok(second.is_none_or(|number| number == 2))
     }
 
-    /// Removes up to 4 files that are due, so that the folder shrinks although each change adds one.
+    /// Removes up to 4 expired files, so that the directory shrinks even though each update adds one.
     pub(crate) fn remove_outdated(&mut self) -> Result<(), FolderProblem> {
         if self.oldest.is_some_and(|oldest| oldest.saturating_add(FILES_KEPT) > self.newest) {
             return Ok(());
         }
-        let folder = OpenFolder::open(&self.path)?;
-        let Some(now) = folder.modified(&self.name(self.newest))? else { return Ok(()) };
-        let is_due = |modified: Option<i64>| modified.is_none_or(|modified| now - modified > SECONDS_KEPT);
+        let dir = OpenFolder::open(&self.path)?;
+        let Some(now) = dir.modified(&self.name(self.newest))? else { return Ok(()) };
+        let is_expired = |modified: Option<i64>| modified.is_none_or(|modified| now - modified > SECONDS_KEPT);
         if self.oldest.is_none() {
-            let names = folder.names()?;
+            let names = dir.names()?;
             for name in names.iter().filter(|name| name.starts_with(UNPUBLISHED) || name.starts_with(TRIAL)) {
-                if is_due(folder.modified(name)?) {
-                    folder.remove(name)?;
+                if is_expired(dir.modified(name)?) {
+                    dir.remove(name)?;
                 }
             }
             self.oldest = names.iter().filter_map(|name| self.number(name)).min();
@@ -209,26 +209,26 @@ impl NumberedFiles {
                 break;
             };
             let name = self.name(oldest);
-            if !is_due(folder.modified(&name)?) {
+            if !is_expired(dir.modified(&name)?) {
                 break;
             }
-            folder.remove(&name)?;
+            dir.remove(&name)?;
             self.oldest = Some(oldest + 1);
         }
         Ok(())
     }
 
-    /// Removes all states, for a scratch record.
+    /// Removes all versions. Used for scratch records.
     pub(crate) fn remove_all(&mut self) -> Result<(), FolderProblem> {
-        let folder = OpenFolder::open(&self.path)?;
-        for name in folder.names()?.iter().filter(|name| self.number(name).is_some()) {
-            folder.remove(name)?;
+        let dir = OpenFolder::open(&self.path)?;
+        for name in dir.names()?.iter().filter(|name| self.number(name).is_some()) {
+            dir.remove(name)?;
         }
         Ok(())
     }
 }
 
 fn unpublished_name() -> Result<String, FolderProblem> {
-    let tag = random_tag().map_err(|_| FolderProblem::new("draw random bytes for", Errno::AGAIN))?;
+    let tag = random_tag().map_err(|_| FolderProblem::new("generate a random file name in", Errno::AGAIN))?;
     Ok(format!("{UNPUBLISHED}{}", hex(&tag)))
 }

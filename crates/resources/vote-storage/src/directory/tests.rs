@@ -1,4 +1,4 @@
-//! Races, crashes and damage in real folders.
+//! Tests of races, crashes and corruption in real directories.
 
 use super::numbered::NumberedFiles;
 use crate::storage::{Backend, VersionKind};
@@ -11,15 +11,15 @@ use std::process::Command;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Generous: each state that a test waits for comes within it, or never.
+/// Long enough that an event which has not occurred by then never will.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn soon() -> Instant {
     Instant::now() + PATIENCE
 }
 
-fn open(folder: &Path) -> VoteStorage {
-    Place::parse(&format!("dir:{}", folder.display())).unwrap().open(None).unwrap()
+fn open(dir: &Path) -> VoteStorage {
+    Place::parse(&format!("dir:{}", dir.display())).unwrap().open(None).unwrap()
 }
 
 async fn read(storage: &VoteStorage) -> Found {
@@ -32,49 +32,49 @@ async fn change(storage: &VoteStorage, record: &[u8]) -> Replacement {
     storage.replace(&version, record, soon()).await.unwrap()
 }
 
-fn file(folder: &Path, number: u64) -> std::path::PathBuf {
-    folder.join(format!("vote-{number:020}"))
+fn file(dir: &Path, number: u64) -> std::path::PathBuf {
+    dir.join(format!("vote-{number:020}"))
 }
 
-/// The number of a version's file, 0 where there is none.
+/// The file number of a version, or 0 if there is no record.
 fn number(version: &Version) -> u64 {
-    let VersionKind::File(file) = &version.0 else { panic!("it is a directory's") };
+    let VersionKind::File(file) = &version.0 else { panic!("expected a file version") };
     file.map_or(0, |file| file.number)
 }
 
-/// The names in a folder without the record's own.
-fn other_names(folder: &Path) -> Vec<String> {
-    let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+/// The names in a directory, excluding the record's own files.
+fn other_names(dir: &Path) -> Vec<String> {
+    let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| !name.starts_with("vote-0")).collect()
 }
 
 #[tokio::test]
 async fn a_record_is_read_and_replaced_by_whoever_knows_the_newest() {
-    let folder = tempfile::tempdir().unwrap();
-    let (one, other) = (open(folder.path()), open(folder.path()));
-    let empty = read(&one).await;
+    let dir = tempfile::tempdir().unwrap();
+    let (writer, other) = (open(dir.path()), open(dir.path()));
+    let empty = read(&writer).await;
     assert_eq!((&empty.record, empty.is_latest_change), (&None, false));
-    let Replacement::Replaced(first) = one.replace(&empty.version, b"a", soon()).await.unwrap() else {
-        panic!("nobody else changes it")
+    let Replacement::Replaced(first) = writer.replace(&empty.version, b"a", soon()).await.unwrap() else {
+        panic!("there is no concurrent writer")
     };
     assert_eq!(other.replace(&empty.version, b"b", soon()).await.unwrap(), Replacement::Changed);
     let found = read(&other).await;
     assert_eq!((&found.version, found.record.as_deref()), (&first, Some(b"a".as_slice())));
-    assert!(!found.is_latest_change && read(&one).await.is_latest_change);
+    assert!(!found.is_latest_change && read(&writer).await.is_latest_change);
     assert!(matches!(other.replace(&first, b"", soon()).await.unwrap(), Replacement::Replaced(_)));
-    let found = read(&one).await;
+    let found = read(&writer).await;
     assert_eq!((found.record.as_deref(), found.is_latest_change), (Some(b"".as_slice()), false));
-    assert_eq!(other_names(folder.path()), [""; 0]);
-    let error = one.replace(&found.version, &[0; 4097], soon()).await.unwrap_err().to_string();
+    assert_eq!(other_names(dir.path()), [""; 0]);
+    let error = writer.replace(&found.version, &[0; 4097], soon()).await.unwrap_err().to_string();
     assert!(error.contains("4097") && error.contains("4096"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_racing_writers_exactly_one_wins_each_version() {
     const VERSIONS: u64 = 400;
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let race = |name: &'static [u8]| {
-        let storage = open(folder.path());
+        let storage = open(dir.path());
         tokio::spawn(async move {
             let mut won = Vec::new();
             loop {
@@ -89,25 +89,25 @@ async fn of_racing_writers_exactly_one_wins_each_version() {
             }
         })
     };
-    let (one, other) = (race(b"one"), race(b"other"));
-    let (one, other) = (one.await.unwrap(), other.await.unwrap());
+    let (first, second) = (race(b"one"), race(b"other"));
+    let (first, second) = (first.await.unwrap(), second.await.unwrap());
     for number in 1..=VERSIONS {
-        let wins = one.iter().chain(&other).filter(|won| **won == number).count();
+        let wins = first.iter().chain(&second).filter(|won| **won == number).count();
         assert_eq!(wins, 1, "{number}");
-        let stored = fs::read(file(folder.path(), number)).unwrap();
+        let stored = fs::read(file(dir.path(), number)).unwrap();
         let (_, record) = crate::record::decode(&stored).unwrap();
-        assert_eq!(record == b"one", one.contains(&number), "{number}");
+        assert_eq!(record == b"one", first.contains(&number), "{number}");
     }
 }
 
-/// Not a test by itself: changes the record in the folder of the variable until it is killed.
+/// A helper process, not a test: updates the record in `$VOTE_STORAGE_FOLDER` until it is killed.
 #[tokio::test]
-#[ignore = "the test below starts it"]
+#[ignore = "started as a child process by the next test"]
 async fn endless_writer() {
-    let Some(folder) = std::env::var_os("VOTE_STORAGE_FOLDER") else { return };
-    // Also if the test that started it is killed.
+    let Some(dir) = std::env::var_os("VOTE_STORAGE_FOLDER") else { return };
+    // Exit even if the parent test is killed.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL)).unwrap();
-    let storage = open(Path::new(&folder));
+    let storage = open(Path::new(&dir));
     let deadline = soon();
     while Instant::now() < deadline {
         change(&storage, b"record of a writer that is killed").await;
@@ -116,13 +116,13 @@ async fn endless_writer() {
 
 #[tokio::test]
 async fn a_killed_writer_leaves_a_whole_record() {
-    let folder = tempfile::tempdir().unwrap();
-    let storage = open(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
     for _ in 0..20 {
         let before = read(&storage).await.version;
         let mut writer = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "directory::tests::endless_writer", "--ignored"])
-            .env("VOTE_STORAGE_FOLDER", folder.path())
+            .env("VOTE_STORAGE_FOLDER", dir.path())
             .stdout(std::process::Stdio::null())
             .spawn()
             .unwrap();
@@ -130,7 +130,7 @@ async fn a_killed_writer_leaves_a_whole_record() {
         while read(&storage).await.version == before && Instant::now() < deadline {}
         writer.kill().unwrap();
         assert_eq!(writer.wait().unwrap().signal(), Some(9));
-        assert_ne!(read(&storage).await.version, before, "it wrote nothing");
+        assert_ne!(read(&storage).await.version, before, "the writer wrote nothing");
         assert!(matches!(change(&storage, b"after it").await, Replacement::Replaced(_)));
         assert_eq!(read(&storage).await.record.as_deref(), Some(b"after it".as_slice()));
     }
@@ -138,22 +138,22 @@ async fn a_killed_writer_leaves_a_whole_record() {
 
 #[tokio::test]
 async fn a_file_that_never_got_its_number_is_ignored_and_removed_after_a_day() {
-    let folder = tempfile::tempdir().unwrap();
-    let [young, old, foreign] = ["vote-new-1", "vote-new-2", "notes"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir().unwrap();
+    let [young, old, foreign] = ["vote-new-1", "vote-new-2", "notes"].map(|name| dir.path().join(name));
     for path in [&young, &old, &foreign] {
         fs::write(path, b"steadfast vo").unwrap();
     }
     age(&old);
     age(&foreign);
-    let storage = open(folder.path());
+    let storage = open(dir.path());
     assert_eq!(read(&storage).await.record, None);
     change(&storage, b"a").await;
-    // The next access begins after the old files were removed.
+    // The next access is queued behind the removal of old files.
     assert_eq!(read(&storage).await.record.as_deref(), Some(b"a".as_slice()));
     assert!(young.exists() && foreign.exists() && !old.exists());
 }
 
-/// Has a file look two days old.
+/// Sets a file's modification time to two days ago.
 fn age(path: &Path) {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
     let modified = Timespec { tv_sec: i64::try_from(now).unwrap() - 2 * 24 * 60 * 60, tv_nsec: 0 };
@@ -164,50 +164,50 @@ fn age(path: &Path) {
 
 #[tokio::test]
 async fn old_files_are_removed_and_requests_from_their_time_do_not_succeed() {
-    let folder = tempfile::tempdir().unwrap();
-    let (late, storage) = (open(folder.path()), open(folder.path()));
+    let dir = tempfile::tempdir().unwrap();
+    let (late, storage) = (open(dir.path()), open(dir.path()));
     let empty = read(&late).await.version;
     change(&late, b"a").await;
     let first = read(&late).await.version;
     for number in 2..=1010 {
-        fs::copy(file(folder.path(), 1), file(folder.path(), number)).unwrap();
+        fs::copy(file(dir.path(), 1), file(dir.path(), number)).unwrap();
     }
     for number in 1..=8 {
-        age(&file(folder.path(), number));
+        age(&file(dir.path(), number));
     }
     for _ in 0..5 {
         assert!(matches!(change(&storage, b"b").await, Replacement::Replaced(_)));
     }
     read(&storage).await;
-    let left: Vec<_> = (1..=1015).filter(|number| file(folder.path(), *number).exists()).collect();
-    assert_eq!(left, (9..=1015).collect::<Vec<_>>(), "number 9 is more than 1000 behind, but young");
+    let left: Vec<_> = (1..=1015).filter(|number| file(dir.path(), *number).exists()).collect();
+    assert_eq!(left, (9..=1015).collect::<Vec<_>>(), "file 9 is more than 1000 versions behind, but recent");
     for old in [&empty, &first] {
         assert_eq!(late.replace(old, b"late", soon()).await.unwrap(), Replacement::Changed);
     }
-    assert!(!file(folder.path(), 1).exists() && !file(folder.path(), 2).exists());
-    assert_eq!(read(&late).await.record.as_deref(), Some(b"b".as_slice()), "it finds the newest again");
+    assert!(!file(dir.path(), 1).exists() && !file(dir.path(), 2).exists());
+    assert_eq!(read(&late).await.record.as_deref(), Some(b"b".as_slice()), "the newest version is found");
 }
 
 #[tokio::test]
 async fn a_folder_with_another_history_is_not_changed_by_its_numbers() {
-    let folder = tempfile::tempdir().unwrap();
-    let (one, other) = (open(folder.path()), open(folder.path()));
-    change(&one, b"a").await;
-    let before = read(&one).await.version;
-    fs::remove_file(file(folder.path(), 1)).unwrap();
-    assert_eq!(read(&one).await.record, None);
-    change(&other, b"b").await;
-    assert_eq!(one.replace(&before, b"c", soon()).await.unwrap(), Replacement::Changed);
-    assert_eq!(read(&one).await.record.as_deref(), Some(b"b".as_slice()));
+    let dir = tempfile::tempdir().unwrap();
+    let (first, second) = (open(dir.path()), open(dir.path()));
+    change(&first, b"a").await;
+    let before = read(&first).await.version;
+    fs::remove_file(file(dir.path(), 1)).unwrap();
+    assert_eq!(read(&first).await.record, None);
+    change(&second, b"b").await;
+    assert_eq!(first.replace(&before, b"c", soon()).await.unwrap(), Replacement::Changed);
+    assert_eq!(read(&first).await.record.as_deref(), Some(b"b".as_slice()));
 }
 
 #[tokio::test]
 async fn a_damaged_newest_record_is_an_error_and_no_older_one_is_taken() {
-    let folder = tempfile::tempdir().unwrap();
-    let storage = open(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
     change(&storage, b"a").await;
-    let whole = fs::read(file(folder.path(), 1)).unwrap();
-    let newest = file(folder.path(), 2);
+    let whole = fs::read(file(dir.path(), 1)).unwrap();
+    let newest = file(dir.path(), 2);
     for content in [&whole[..whole.len() - 1], &whole[..20], b"", b"garbage", &vec![b'x'; 1 << 20]] {
         fs::write(&newest, content).unwrap();
         let error = storage.read(soon()).await.unwrap_err();
@@ -215,18 +215,18 @@ async fn a_damaged_newest_record_is_an_error_and_no_older_one_is_taken() {
         fs::remove_file(&newest).unwrap();
     }
     fs::create_dir(&newest).unwrap();
-    assert!(storage.read(soon()).await.is_err(), "a folder in its place");
+    assert!(storage.read(soon()).await.is_err(), "the newest file is a directory");
     fs::remove_dir(&newest).unwrap();
-    std::os::unix::fs::symlink(file(folder.path(), 1), &newest).unwrap();
-    assert!(storage.read(soon()).await.is_err(), "a link in its place");
+    std::os::unix::fs::symlink(file(dir.path(), 1), &newest).unwrap();
+    assert!(storage.read(soon()).await.is_err(), "the newest file is a symbolic link");
     fs::remove_file(&newest).unwrap();
     assert_eq!(read(&storage).await.record.as_deref(), Some(b"a".as_slice()));
 }
 
 #[tokio::test]
 async fn a_missing_folder_and_a_file_in_its_place_are_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("votes");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("votes");
     let storage = open(&path);
     let version = Version(VersionKind::File(None));
     for _ in 0..2 {
@@ -237,10 +237,10 @@ async fn a_missing_folder_and_a_file_in_its_place_are_named() {
     }
     fs::write(&path, b"").unwrap();
     let error = storage.read(soon()).await.unwrap_err().to_string();
-    assert!(error.contains("is not a folder"), "{error}");
+    assert!(error.contains("is not a directory"), "{error}");
     fs::remove_file(&path).unwrap();
     fs::create_dir(&path).unwrap();
-    assert!(matches!(change(&storage, b"a").await, Replacement::Replaced(_)), "it is there now");
+    assert!(matches!(change(&storage, b"a").await, Replacement::Replaced(_)), "the directory exists now");
 }
 
 #[test]
@@ -256,9 +256,9 @@ fn read_only_and_full_folders_are_named() {
     with_storage(|storage| {
         let version = block_on(read(&storage)).version;
         let error = block_on(storage.replace(&version, b"b", soon())).unwrap_err().to_string();
-        assert!(error.contains("it is full") && error.contains("df -h"), "{error}");
+        assert!(error.contains("is full") && error.contains("df -h"), "{error}");
         let error = block_on(storage.probe(soon())).unwrap_err().to_string();
-        assert!(error.contains("it is full"), "{error}");
+        assert!(error.contains("is full"), "{error}");
         assert_eq!(block_on(read(&storage)).record.as_deref(), Some(b"a".as_slice()));
     });
     disk.free().unwrap();
@@ -290,18 +290,18 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 #[tokio::test]
 async fn a_folder_that_hangs_holds_up_one_thread_and_nobody_past_the_deadline() {
-    let folder = tempfile::tempdir().unwrap();
-    let storage = open(folder.path());
-    let Backend::Directory(directory) = &storage.backend else { panic!("it is one") };
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
+    let Backend::Directory(directory) = &storage.backend else { panic!("expected a directory backend") };
     let (end_hang, hangs) = std::sync::mpsc::channel::<()>();
-    let turn = storage.turn().await.unwrap();
-    let hang = directory.run(turn, move |_: &mut NumberedFiles| Ok(hangs.recv().is_err()));
+    let permit = storage.turn().await.unwrap();
+    let hang = directory.run(permit, move |_: &mut NumberedFiles| Ok(hangs.recv().is_err()));
     let short = || Instant::now() + Duration::from_millis(20);
     assert!(tokio::time::timeout_at(short(), hang).await.is_err());
     for _ in 0..3 {
-        let (one, other) = tokio::join!(storage.read(short()), storage.read(short()));
-        assert!(matches!(one, Err(StorageError::TimedOut { .. })), "{one:?}");
-        assert!(matches!(other, Err(StorageError::Busy { .. })), "{other:?}");
+        let (first, second) = tokio::join!(storage.read(short()), storage.read(short()));
+        assert!(matches!(first, Err(StorageError::TimedOut { .. })), "{first:?}");
+        assert!(matches!(second, Err(StorageError::Busy { .. })), "{second:?}");
     }
     drop(end_hang);
     assert_eq!(read(&storage).await.record, None);
@@ -309,20 +309,20 @@ async fn a_folder_that_hangs_holds_up_one_thread_and_nobody_past_the_deadline() 
 
 #[tokio::test]
 async fn after_its_deadline_nothing_is_written() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut files = NumberedFiles::new(folder.path().to_owned(), "vote-");
+    let dir = tempfile::tempdir().unwrap();
+    let mut files = NumberedFiles::new(dir.path().to_owned(), "vote-");
     let problem = files.replace(None, b"a", std::time::Instant::now()).unwrap_err();
     assert_eq!(problem.errno, rustix::io::Errno::TIMEDOUT);
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 #[tokio::test]
 async fn a_trial_measures_and_leaves_nothing_behind() {
-    let folder = tempfile::tempdir().unwrap();
-    let storage = open(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let storage = open(dir.path());
     change(&storage, b"a").await;
     let trial = storage.try_out(soon()).await.unwrap();
     assert!(trial.median_ms >= 1 && trial.slowest_ms >= trial.median_ms, "{trial:?}");
     assert_eq!(read(&storage).await.record.as_deref(), Some(b"a".as_slice()));
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }

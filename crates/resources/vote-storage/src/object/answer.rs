@@ -1,4 +1,4 @@
-//! Answers of a store, and its refusals in words.
+//! Responses from an object store, and the translation of error responses into messages.
 
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -6,23 +6,23 @@ use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::Event;
 
-/// The longest part of a server's message that is shown, in characters.
+/// The maximum number of characters of a server's message that are shown.
 const MESSAGE_CHARS_MAX: usize = 200;
 
-const CLOCKS: &str = "set the clocks of this node and of the store: timedatectl";
+const CLOCKS: &str = "synchronise the clocks of this node and the store; check with `timedatectl`";
 
-/// An answer with its whole body.
+/// A response with its complete body.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) etag: Option<String>,
-    /// The region of the bucket, which AWS names if it is another one.
+    /// The bucket's region, which AWS reports if the request was sent to a different one.
     pub(super) region: Option<String>,
     pub(super) body: Bytes,
 }
 
 impl Answer {
-    /// Whether a 404 is about the object, and not about the bucket or the address.
+    /// Whether a 404 refers to the object, as opposed to the bucket or the URL.
     pub(super) fn is_missing_object(&self) -> bool {
         self.error_field("Code").is_some_and(|code| code == "NoSuchKey")
     }
@@ -51,21 +51,21 @@ impl Answer {
     }
 }
 
-/// The problem and the next step of an answer that is neither success nor "changed".
-pub(super) fn refusal(answer: &Answer) -> (String, String) {
-    let code = answer.error_field("Code").unwrap_or_default();
-    let message = answer.error_field("Message").unwrap_or_default();
-    let status = answer.status.as_u16();
+/// Returns the problem and the remedy for a response that is neither a success nor a failed precondition.
+pub(super) fn refusal(response: &Answer) -> (String, String) {
+    let code = response.error_field("Code").unwrap_or_default();
+    let message = response.error_field("Message").unwrap_or_default();
+    let status = response.status.as_u16();
     let problem = match (code.is_empty(), message.is_empty()) {
-        (true, _) => format!("the store answered with status {status}"),
-        (false, true) => format!("the store answered {code} (status {status})"),
+        (true, _) => format!("the store returned status {status}"),
+        (false, true) => format!("the store returned {code} (status {status})"),
         (false, false) => {
-            format!("the store answered {code} (status {status}): {}", message.trim_end_matches('.'))
+            format!("the store returned {code} (status {status}): {}", message.trim_end_matches('.'))
         }
     };
     let remedy = match code.as_str() {
         "RequestTimeTooSkewed" | "RequestNotReadyYet" => CLOCKS.to_owned(),
-        // S3 says of a signature that is too old: "Request has expired".
+        // S3 reports an expired signature as "Request has expired".
         "AccessDenied" if message.contains("expired") => CLOCKS.to_owned(),
         "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidAccessKey" => {
             "correct access_key and secret_key in the credentials file".to_owned()
@@ -74,15 +74,15 @@ pub(super) fn refusal(answer: &Answer) -> (String, String) {
             "renew the keys and session_token in the credentials file".to_owned()
         }
         // Without s3:ListBucket, Amazon S3 reports a missing object as 403 instead of 404.
-        "AccessDenied" => "allow this key s3:ListBucket on the bucket, and s3:GetObject, s3:PutObject and \
+        "AccessDenied" => "grant the access key s3:ListBucket on the bucket, and s3:GetObject, s3:PutObject and \
                            s3:DeleteObject on KEY and KEY.trial-*"
             .to_owned(),
         "NoSuchBucket" => "create the bucket, or correct its name".to_owned(),
-        "NotImplemented" => "use a store with conditional writes (If-Match)".to_owned(),
-        _ => match &answer.region {
-            Some(region) => format!("add the region of the bucket to the address: ?region={region}"),
-            None if answer.status.is_server_error() => "look at the log of the store".to_owned(),
-            None => "check the address, the region and the rights of the key".to_owned(),
+        "NotImplemented" => "use a store that supports conditional writes (If-Match)".to_owned(),
+        _ => match &response.region {
+            Some(region) => format!("add `?region={region}` to the URL"),
+            None if response.status.is_server_error() => "check the store's log".to_owned(),
+            None => "check the URL, the region and the permissions of the access key".to_owned(),
         },
     };
     (problem, remedy)
@@ -108,7 +108,7 @@ mod tests {
         const EXPIRED: &str =
             "<Error><Code>AccessDenied</Code><Message>Request has expired</Message></Error>";
         for (answer, problem, remedy) in [
-            (answer(403, None, denied), "AccessDenied (status 403): No <way>", "allow this key"),
+            (answer(403, None, denied), "AccessDenied (status 403): No <way>", "grant the access key"),
             (
                 answer(404, None, "<Error><Code>NoSuchBucket</Code></Error>"),
                 "NoSuchBucket",
@@ -118,8 +118,8 @@ mod tests {
             (answer(400, None, "<Error><Code>ExpiredToken</Code></Error>"), "ExpiredToken", "session_token"),
             (answer(403, None, EXPIRED), "Request has expired", "timedatectl"),
             (answer(301, Some("eu-west-1"), ""), "status 301", "?region=eu-west-1"),
-            (answer(503, None, "<html>busy"), "status 503", "log of the store"),
-            (answer(400, None, "<Error><Code>a\u{7}b</Code>"), "answered ab (", "check the address"),
+            (answer(503, None, "<html>busy"), "status 503", "the store's log"),
+            (answer(400, None, "<Error><Code>a\u{7}b</Code>"), "returned ab (", "check the URL"),
         ] {
             let (found, next) = refusal(&answer);
             assert!(found.contains(problem) && next.contains(remedy), "{found}; {next}");

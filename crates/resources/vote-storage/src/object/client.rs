@@ -1,8 +1,8 @@
 //! HTTP requests to a store, over persistent connections.
 //!
-//! Raft cancels a request after a heartbeat interval, which can be less than a new connection takes, and cancelling a
-//! request closes its connection. So each request runs in a task of its own and completes even if its caller has given up.
-//! The caller's next attempt then finds an open connection.
+//! Raft cancels a request after one heartbeat interval, which can be shorter than the time to connect, and cancelling
+//! a request closes its connection. Each request therefore runs in its own task and completes even if its caller has
+//! given up. The caller's next attempt then finds an open connection.
 
 use super::answer::Answer;
 use super::resolver::Resolver;
@@ -26,19 +26,19 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tower_service::Service;
 
-/// The longest body that is read, in bytes: a record, or an error with its explanation.
+/// The maximum size of a response body, in bytes. A body is either a record or an error document.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// The time limit for a TCP connection. It is divided among the host's addresses, so that a dead one is skipped.
+/// The timeout for a TCP connection. It is divided among the host's addresses, so that a dead one is skipped.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The time limit for a request, including its connection, whether or not the caller still waits.
+/// The timeout for a request, including its connection, whether or not the caller is still waiting.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Longer than the interval between two checks by one node, which therefore keep a connection open if the server allows it.
+/// Longer than the interval between two checks by one node, so the checks keep a connection open if the server allows.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The most requests that may outlive their callers. Further ones are cancelled with their callers.
+/// The maximum number of requests that may outlive their callers. Further ones are cancelled with their callers.
 const DETACHED_REQUESTS_MAX: usize = 16;
 
 /// A client for one store. Clones share their connections.
@@ -50,7 +50,7 @@ pub(super) struct StoreClient {
 }
 
 impl StoreClient {
-    /// The error is the problem and the next step.
+    /// Creates a client without connecting. The error is a problem and a remedy.
     pub(super) fn new(address: &ObjectAddress, resolver: Resolver) -> Result<Self, (String, String)> {
         let mut http = HttpConnector::new_with_resolver(resolver);
         http.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -75,7 +75,7 @@ impl StoreClient {
         Self::with_connector(self.connector.clone(), self.detached.clone())
     }
 
-    /// Sends a request and reads the whole response. The error is the problem and the next step.
+    /// Sends a request and reads the whole response. The error is a problem and a remedy.
     pub(super) async fn send(
         &self,
         method: Method,
@@ -114,15 +114,15 @@ impl StoreClient {
         };
         let (head, body) = response.map_err(|error| unanswered(&error))?.into_parts();
         if !head.status.is_success() {
-            // Some servers (MinIO) close the connection after a refusal without saying so.
+            // Some servers (MinIO) close the connection after an error response without announcing it.
             if let Some(connection) = connection.connection_metadata().as_ref() {
                 connection.poison();
             }
         }
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|error| {
             if error.is::<LengthLimitError>() {
-                let problem = format!("the store answered with more than {BODY_BYTES_MAX} bytes");
-                return (problem, "name a key that nothing else uses".to_owned());
+                let problem = format!("the store returned more than {BODY_BYTES_MAX} bytes");
+                return (problem, "specify an object key that is not used for anything else".to_owned());
             }
             unanswered(&*error)
         })?;
@@ -136,7 +136,7 @@ impl StoreClient {
     }
 }
 
-/// An error of the connection with all its causes, which the outer errors do not repeat.
+/// Describes a connection error with its chain of causes, which the outer errors do not include in their messages.
 fn unanswered(error: &(dyn Error + 'static)) -> (String, String) {
     let mut texts = vec![error.to_string()];
     let mut cause = error.source();
@@ -145,8 +145,8 @@ fn unanswered(error: &(dyn Error + 'static)) -> (String, String) {
         cause = error.source();
     }
     texts.dedup();
-    let remedy = "check that the store runs, and that its address and certificate are right";
-    (format!("no answer: {}", texts.join(": ")), remedy.to_owned())
+    let remedy = "check that the store is running, and that its URL and certificate are correct";
+    (format!("no response from the store ({})", texts.join(": ")), remedy.to_owned())
 }
 
 /// Opens a TCP connection to the store, directly or through an HTTP proxy (`CONNECT`).

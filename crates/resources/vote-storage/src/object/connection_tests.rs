@@ -1,4 +1,4 @@
-//! Connections to a store: slow and dropped ones, certificates, host names and proxies.
+//! Tests of connections to a store: slow and dropped connections, certificates, host names and proxies.
 
 use super::mock::{Fault, MockStore};
 use super::tests::{open, open_mock, read, soon};
@@ -86,7 +86,7 @@ fn acceptor_for(
     TlsAcceptor::from(Arc::new(config))
 }
 
-/// Makes a self-signed CA certificate, as `openssl req -x509` does, and writes it to `file`.
+/// Creates a self-signed CA certificate, as `openssl req -x509` does, and writes it to `file`.
 fn self_signed(file: &Path) -> (CertificateParams, Certificate, KeyPair) {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,4 +1,4 @@
-//! A small object store on a loopback address, with the faults that real ones have.
+//! A mock object store on a loopback address that can reproduce the faults of real stores.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -18,46 +18,46 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-/// How the mock deviates from a good store.
+/// How the mock deviates from a correct store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
     IgnoresConditions,
-    /// Carries out a change, and closes the connection instead of answering.
+    /// Applies an update, then closes the connection without responding.
     LosesAnswers,
-    /// Neither carries out nor answers anything.
+    /// Neither applies nor responds to any request.
     Hangs,
-    /// Answers reads with the record from before the latest change.
+    /// Serves reads from the version before the latest update.
     ReadsOldRecords,
     HasNoETags,
-    /// Refuses all changes, as if somebody else had made one.
+    /// Rejects every update, as if another writer had changed the object.
     RefusesChanges,
     /// The key lacks `s3:PutObject`.
     DeniesWrites,
     /// Compares `If-Match` with the `ETag` without its quotation marks, as some versions of Ceph do.
     ExpectsUnquotedETags,
-    /// Refuses every quoted `ETag` in `If-Match`, and ignores an unquoted one.
+    /// Rejects every quoted `ETag` in `If-Match`, and ignores an unquoted one.
     IgnoresUnquotedETags,
     /// Takes this long to set up a connection.
     ConnectsSlowly(Duration),
-    /// Closes the connection instead of answering the next request.
+    /// Closes the connection instead of responding to the next request.
     DropsOneRequest,
-    /// Answers everything with this status and body.
+    /// Responds to every request with this status and body.
     Refuses(u16, &'static str),
 }
 
 #[derive(Debug)]
 struct State {
     fault: Fault,
-    /// So many connections were accepted.
+    /// The number of accepted connections.
     connections: u32,
     /// The path and query of the latest request.
     latest_uri: String,
-    /// The latest contents of each object. An object that was removed has none.
+    /// The successive contents of each object, oldest first. Empty for a deleted object.
     objects: BTreeMap<String, Vec<Bytes>>,
 }
 
-/// A running mock. It ends when this is dropped.
+/// A running mock store. It stops when dropped.
 pub(super) struct MockStore {
     pub(super) address: SocketAddr,
     state: Arc<Mutex<State>>,
@@ -77,7 +77,7 @@ impl MockStore {
         let mut server = JoinSet::new();
         let for_server = state.clone();
         server.spawn(async move {
-            // Dropped with this task, and all connections with it.
+            // Dropping this task also closes all connections.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 for_server.lock().unwrap().connections += 1;
@@ -132,7 +132,7 @@ impl MockStore {
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, state: Arc<Mutex<State>>) {
     let service = service_fn(move |request| answer(request, state.clone()));
-    // It ends with an error where an answer is lost.
+    // This returns an error when a response is dropped on purpose.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
 }
 
@@ -166,7 +166,7 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> io::Res
     }
 }
 
-/// Whether there is a signature, which is not verified, and the conditions are among the signed headers.
+/// Whether the request has a signature (which is not verified) and its conditions are among the signed headers.
 fn is_signed(head: &Parts) -> bool {
     let query = head.uri.query().unwrap_or_default();
     let signed = query.split('&').find(|part| part.starts_with("X-Amz-SignedHeaders=")).unwrap_or_default();

@@ -1,7 +1,8 @@
 //! Probes of a store: whether it accepts conditional writes, in which form, and how long they take.
 //!
-//! Most stores expect the `ETag` in `If-Match` with its quotation marks; some versions of Ceph refuse that form. The other
-//! form is tried on a scratch object only, because a store that ignores a condition it cannot parse would overwrite a vote.
+//! Most stores expect the `ETag` in `If-Match` with its quotation marks; some versions of Ceph reject that form. The
+//! other form is tried on a scratch object only, because a store that ignores a condition it cannot parse would
+//! overwrite a vote.
 
 use super::ObjectStore;
 use crate::StorageError;
@@ -37,7 +38,7 @@ impl ObjectStore {
             let begun = Instant::now();
             let etag = self.read().await?.map(|(etag, _)| etag);
             if let Some(etag) = etag.as_deref().filter(|_| etag == refused) {
-                // The object is unchanged, so the store has refused a condition that holds.
+                // The object is unchanged, so the store has rejected a condition that holds.
                 self.switch_etag_form(etag).await?;
             } else if !self.overwrite(etag.as_deref()).await? {
                 refused = etag;
@@ -45,16 +46,16 @@ impl ObjectStore {
                 return Ok(begun.elapsed());
             }
         }
-        Err(self.unsuitable("it refuses conditional writes whose condition holds"))
+        Err(self.unsuitable("the store rejects conditional writes although their condition is met"))
     }
 
-    /// Adopts the other form of `If-Match` if the store accepts `current` in it once, and refuses it when it is outdated.
+    /// Adopts the other form of `If-Match` if the store accepts `current` in that form once, and rejects it when stale.
     async fn switch_etag_form(&self, current: &str) -> Result<(), StorageError> {
         let unquotes = !self.unquotes_etags.load(Ordering::Relaxed);
         let other = Self { unquotes_etags: Arc::new(AtomicBool::new(unquotes)), ..self.clone() };
         if other.overwrite(Some(current)).await? {
             if other.overwrite(Some(current)).await? {
-                return Err(self.unsuitable("it refuses If-Match in one form and ignores it in the other"));
+                return Err(self.unsuitable("the store rejects If-Match in one form and ignores it in the other"));
             }
             self.unquotes_etags.store(unquotes, Ordering::Relaxed);
         }
@@ -64,7 +65,7 @@ impl ObjectStore {
     /// Writes unique content, which gets a new `ETag`. Returns whether the condition held.
     async fn overwrite(&self, expected: Option<&str>) -> Result<bool, StorageError> {
         let tag = random_tag().map_err(|error| {
-            self.failed((format!("the kernel gave no random bytes: {error}"), "check `dmesg`".to_owned()))
+            self.failed((format!("cannot get random bytes from the kernel ({error})"), "check `dmesg`".to_owned()))
         })?;
         Ok(self.replace(expected, hex(&tag).into_bytes()).await?.is_some())
     }

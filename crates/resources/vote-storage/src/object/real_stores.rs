@@ -1,5 +1,5 @@
-//! The promises of the crate on real object stores. `STEADFAST_S3_SERVER=/path/to/minio` or `…/weed` names one; others are
-//! looked for on PATH.
+//! Tests the crate's guarantees against real object stores. `STEADFAST_S3_SERVER=/path/to/minio` or `…/weed` selects
+//! one; otherwise they are searched for on PATH.
 
 // needs-packages: iproute2, nftables
 
@@ -15,24 +15,24 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Generous: a state that comes later than this never comes.
+/// Long enough that an event which has not occurred by then never will.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Programs whose command lines are known here.
+/// The server programs that this test knows how to start.
 const SERVERS: [&str; 2] = ["minio", "weed"];
 
-/// The servers that this machine has.
+/// The servers installed on this machine.
 fn servers() -> Vec<PathBuf> {
     if let Some(path) = std::env::var_os("STEADFAST_S3_SERVER") {
         return vec![path.into()];
     }
     let search_path = std::env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<_> = std::env::split_paths(&search_path).collect();
-    let find = |name: &&str| folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file());
+    let dirs: Vec<_> = std::env::split_paths(&search_path).collect();
+    let find = |name: &&str| dirs.iter().map(|dir| dir.join(name)).find(|path| path.is_file());
     SERVERS.iter().filter_map(find).collect()
 }
 
-/// Starts a server on port 9000 of a host that reaches no other machine.
+/// Starts a server on port 9000 of an isolated lab host.
 fn start(host: &Host, program: &Path) {
     let command = host.command(program).env("HOME", "/srv/s3");
     let command = match program.file_name().and_then(|name| name.to_str()) {
@@ -45,7 +45,7 @@ fn start(host: &Host, program: &Path) {
             .args(["server", "-s3", "-s3.port=9000", "-ip=127.0.0.1", "-dir=/srv/s3", "-volume.max=20"])
             .env("AWS_ACCESS_KEY_ID", "voter")
             .env("AWS_SECRET_ACCESS_KEY", "a-long-secret"),
-        _ => panic!("STEADFAST_S3_SERVER names {}, and not one of {SERVERS:?}", program.display()),
+        _ => panic!("STEADFAST_S3_SERVER is {}, which is not one of {SERVERS:?}", program.display()),
     };
     host.within(|| std::fs::create_dir_all("/srv/s3")).unwrap().unwrap();
     command.start_daemon("s3").unwrap();
@@ -61,10 +61,10 @@ fn soon() -> Instant {
     Instant::now() + PATIENCE
 }
 
-/// Creates the bucket, and tells whether the store takes a change within a second. SeaweedFS has buckets before it can
-/// store anything.
+/// Creates the bucket, and returns whether the store accepts an update within a second. SeaweedFS can create buckets
+/// before it can store objects.
 async fn takes_changes(storage: &VoteStorage) -> bool {
-    let Backend::Object(store) = &storage.backend else { panic!("it is an object store") };
+    let Backend::Object(store) = &storage.backend else { panic!("expected an object store backend") };
     let deadline = Instant::now() + Duration::from_secs(1);
     let url = CreateBucket::new(&store.bucket, &store.session().credentials).sign(Duration::from_secs(60));
     let created = store.send(Method::PUT, url.as_str(), &[], Bytes::new());
@@ -74,19 +74,19 @@ async fn takes_changes(storage: &VoteStorage) -> bool {
 }
 
 async fn check_promises() {
-    let (one, other) = (open(), open());
-    let trial = one.try_out(soon()).await.unwrap();
+    let (writer, other) = (open(), open());
+    let trial = writer.try_out(soon()).await.unwrap();
     println!("a vote takes {} ms, the slowest of 5 {} ms", trial.median_ms, trial.slowest_ms);
-    for storage in [&one, &other] {
+    for storage in [&writer, &other] {
         let before = storage.read(soon()).await.unwrap().version;
         println!("{:?}", storage.probe(soon()).await.unwrap().latency);
         assert_eq!(storage.read(soon()).await.unwrap().version, before, "a probe does not change the record");
     }
-    // SeaweedFS lets the loser wait for a second.
+    // SeaweedFS delays the losing request by a second.
     for round in 0..10 {
-        let version = one.read(soon()).await.unwrap().version;
+        let version = writer.read(soon()).await.unwrap().version;
         let (first, second) =
-            tokio::join!(one.replace(&version, b"one", soon()), other.replace(&version, b"other", soon()));
+            tokio::join!(writer.replace(&version, b"one", soon()), other.replace(&version, b"other", soon()));
         let (first, second) = (first.unwrap(), second.unwrap());
         let found = other.read(soon()).await.unwrap();
         let (winner, record) = match (first, second) {
@@ -112,7 +112,7 @@ fn real_stores_keep_the_promises() {
         start(host, &server);
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         println!("{}", server.display());
-        eventually("the store takes changes", PATIENCE, || {
+        eventually("the store accepts writes", PATIENCE, || {
             host.within(|| runtime().block_on(takes_changes(&open()))).unwrap()
         });
         host.within(|| runtime().block_on(check_promises())).unwrap();

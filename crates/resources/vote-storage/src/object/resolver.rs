@@ -1,10 +1,11 @@
 //! Resolves the host name of a store or proxy, and caches the addresses.
 //!
-//! A failover must not depend on DNS: the first name server may have run on the lost node. After the first lookup, every
-//! connection uses the cached addresses at once, and a background lookup refreshes them. A failed lookup changes nothing.
+//! A failover must not depend on DNS: the first name server may have run on the lost node. After the first lookup,
+//! every connection uses the cached addresses immediately, and a background lookup refreshes them. A failed lookup
+//! leaves the cache unchanged.
 //!
-//! Lookups run `getent` in a child process. `getaddrinfo` cannot be cancelled, and in a statically linked program it loads
-//! the system's NSS modules, which can crash the daemon.
+//! Lookups run `getent` in a child process. `getaddrinfo` cannot be cancelled, and in a statically linked program it
+//! loads the system's NSS modules, which can crash the daemon.
 
 use hyper_util::client::legacy::connect::dns::Name;
 use process::{Job, RunEnd};
@@ -75,7 +76,7 @@ impl Resolver {
         let ended = process::run(&job, LOOKUP_TIMEOUT).await.map_err(io::Error::other)?;
         let addresses = parse_addresses(&ended.output);
         if ended.how != RunEnd::Exited(0) || addresses.is_empty() {
-            return Err(io::Error::other(format!("`getent ahosts {host}` returns no address")));
+            return Err(io::Error::other(format!("`getent ahosts {host}` returned no address")));
         }
         *self.cache() = Some(Resolved { addresses: addresses.clone(), at: Instant::now() });
         Ok(addresses)

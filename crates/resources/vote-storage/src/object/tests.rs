@@ -1,4 +1,4 @@
-//! Good, bad and broken stores.
+//! Tests against a mock store that is correct, misbehaves or fails.
 
 use super::mock::{Fault, MockStore};
 use crate::{Found, Place, Replacement, StorageError, VoteStorage};
@@ -12,11 +12,11 @@ pub(super) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
-pub(super) fn open(place: &str) -> Result<VoteStorage, StorageError> {
-    // With mode 0600.
+pub(super) fn open(location: &str) -> Result<VoteStorage, StorageError> {
+    // The temporary file is created with mode 0600.
     let mut credentials = tempfile::NamedTempFile::new().unwrap();
     write!(credentials, "access_key = AKIA\nsecret_key = {SECRET}\n").unwrap();
-    Place::parse(place).unwrap().open(Some(credentials.path()))
+    Place::parse(location).unwrap().open(Some(credentials.path()))
 }
 
 pub(super) fn open_mock(mock: &MockStore) -> VoteStorage {
@@ -30,32 +30,32 @@ pub(super) async fn read(storage: &VoteStorage) -> Found {
 #[tokio::test]
 async fn a_record_is_read_and_replaced_by_whoever_knows_the_newest() {
     let mock = MockStore::start(None).await;
-    let (one, other) = (open_mock(&mock), open_mock(&mock));
-    let empty = read(&one).await;
+    let (writer, other) = (open_mock(&mock), open_mock(&mock));
+    let empty = read(&writer).await;
     assert_eq!(empty.record, None);
-    let Replacement::Replaced(first) = one.replace(&empty.version, b"a", soon()).await.unwrap() else {
-        panic!("nobody else changes it")
+    let Replacement::Replaced(first) = writer.replace(&empty.version, b"a", soon()).await.unwrap() else {
+        panic!("there is no concurrent writer")
     };
     assert_eq!(other.replace(&empty.version, b"b", soon()).await.unwrap(), Replacement::Changed);
     let found = read(&other).await;
     assert_eq!((&found.version, found.record.as_deref()), (&first, Some(b"a".as_slice())));
-    assert!(!found.is_latest_change && read(&one).await.is_latest_change);
-    // Equal records have different versions, although the store makes them from the content.
+    assert!(!found.is_latest_change && read(&writer).await.is_latest_change);
+    // Equal records have different versions, although the store derives the ETag from the content.
     let Replacement::Replaced(second) = other.replace(&first, b"a", soon()).await.unwrap() else {
-        panic!("nobody else changes it")
+        panic!("there is no concurrent writer")
     };
     assert_ne!(first, second);
-    assert_eq!(one.replace(&first, b"c", soon()).await.unwrap(), Replacement::Changed);
+    assert_eq!(writer.replace(&first, b"c", soon()).await.unwrap(), Replacement::Changed);
 }
 
 #[tokio::test]
 async fn of_racing_writers_exactly_one_wins_each_version() {
     let mock = MockStore::start(None).await;
-    let (one, other) = (open_mock(&mock), open_mock(&mock));
+    let (writer, other) = (open_mock(&mock), open_mock(&mock));
     for round in 0..100 {
-        let version = read(&one).await.version;
+        let version = read(&writer).await.version;
         let (first, second) =
-            tokio::join!(one.replace(&version, b"one", soon()), other.replace(&version, b"other", soon()));
+            tokio::join!(writer.replace(&version, b"one", soon()), other.replace(&version, b"other", soon()));
         let wins =
             [first.unwrap(), second.unwrap()].iter().filter(|won| **won != Replacement::Changed).count();
         assert_eq!(wins, 1, "round {round}");
@@ -65,19 +65,19 @@ async fn of_racing_writers_exactly_one_wins_each_version() {
 #[tokio::test]
 async fn after_a_lost_answer_the_next_read_tells_whose_the_record_is() {
     let mock = MockStore::start(None).await;
-    let (one, other) = (open_mock(&mock), open_mock(&mock));
-    let version = read(&one).await.version;
+    let (writer, other) = (open_mock(&mock), open_mock(&mock));
+    let version = read(&writer).await.version;
     mock.set_fault(Fault::LosesAnswers);
-    let error = one.replace(&version, b"a", soon()).await.unwrap_err();
+    let error = writer.replace(&version, b"a", soon()).await.unwrap_err();
     assert!(matches!(error, StorageError::Failed { .. }), "{error}");
     mock.set_fault(Fault::None);
-    let found = read(&one).await;
+    let found = read(&writer).await;
     assert_eq!((found.record.as_deref(), found.is_latest_change), (Some(b"a".as_slice()), true));
     assert!(matches!(other.replace(&found.version, b"b", soon()).await.unwrap(), Replacement::Replaced(_)));
-    assert!(!read(&one).await.is_latest_change);
+    assert!(!read(&writer).await.is_latest_change);
 }
 
-/// Some stores close the connection after a refusal.
+/// Some stores close the connection after an error response.
 #[tokio::test]
 async fn connections_are_used_again_but_not_after_a_refusal() {
     let mock = MockStore::start(None).await;
@@ -102,9 +102,9 @@ async fn a_store_that_hangs_holds_nobody_past_the_deadline() {
     mock.set_fault(Fault::Hangs);
     for _ in 0..3 {
         let short = Instant::now() + Duration::from_millis(20);
-        let (one, other) = tokio::join!(storage.read(short), storage.replace(&version, b"a", short));
-        assert!(matches!(one, Err(StorageError::TimedOut { .. })), "{one:?}");
-        assert!(matches!(other, Err(StorageError::TimedOut { .. })), "{other:?}");
+        let (first, second) = tokio::join!(storage.read(short), storage.replace(&version, b"a", short));
+        assert!(matches!(first, Err(StorageError::TimedOut { .. })), "{first:?}");
+        assert!(matches!(second, Err(StorageError::TimedOut { .. })), "{second:?}");
     }
     mock.set_fault(Fault::None);
     assert_eq!(read(&storage).await.record, None);
@@ -122,7 +122,7 @@ async fn refusals_say_what_to_do_and_no_secret() {
         (404, "not here", "status 404"),
         (301, "", "?region=eu-west-1"),
         (501, "<Error><Code>NotImplemented</Code></Error>", "conditional writes"),
-        (503, "<html>", "log of the store"),
+        (503, "<html>", "the store's log"),
     ] {
         mock.set_fault(Fault::Refuses(status, body));
         for error in [
@@ -161,9 +161,9 @@ async fn a_trial_passes_good_stores_and_refuses_others_with_the_reason() {
     assert!(trial.median_ms >= 1 && trial.slowest_ms >= trial.median_ms, "{trial:?}");
     for (fault, reason) in [
         (Fault::IgnoresConditions, "ignores If-Match"),
-        (Fault::ReadsOldRecords, "record from before"),
+        (Fault::ReadsOldRecords, "stale record"),
         (Fault::HasNoETags, "without an ETag"),
-        (Fault::RefusesChanges, "refused a change"),
+        (Fault::RefusesChanges, "update was rejected"),
     ] {
         mock.set_fault(fault);
         let error = storage.try_out(soon()).await.unwrap_err();
@@ -176,12 +176,12 @@ async fn a_trial_passes_good_stores_and_refuses_others_with_the_reason() {
 #[tokio::test]
 async fn an_object_store_without_credentials_or_server_is_an_error() {
     let error = Place::parse("s3:http://127.0.0.1/bucket/vote").unwrap().open(None).unwrap_err().to_string();
-    assert!(error.contains("needs credentials"), "{error}");
+    assert!(error.contains("requires credentials"), "{error}");
     let mock = MockStore::start(None).await;
     let storage = open_mock(&mock);
     drop(mock);
     let error = storage.read(soon()).await.unwrap_err().to_string();
-    assert!(error.contains("no answer") && error.contains("check that the store runs"), "{error}");
+    assert!(error.contains("no response") && error.contains("check that the store is running"), "{error}");
 }
 
 #[tokio::test]
@@ -243,8 +243,8 @@ async fn a_rotated_session_token_is_used_after_a_reload() {
             .unwrap();
     };
     write("first");
-    let place = Place::parse(&format!("s3:http://{}/bucket/vote", mock.address)).unwrap();
-    let storage = place.open(Some(file.path())).unwrap();
+    let location = Place::parse(&format!("s3:http://{}/bucket/vote", mock.address)).unwrap();
+    let storage = location.open(Some(file.path())).unwrap();
     for (written, is_valid, sent) in
         [("first", true, "first"), ("second", true, "second"), ("", false, "second")]
     {

@@ -12,10 +12,10 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use std::path::Path;
 use std::sync::Arc;
 
-/// Reads the trusted certificates. The error is the problem and the next step.
+/// Builds the TLS configuration from the trusted certificates. The error is a problem and a remedy.
 pub(super) fn client_config(address: &ObjectAddress) -> Result<ClientConfig, (String, String)> {
     let bug = |error: &dyn std::fmt::Display| {
-        (format!("cannot use TLS: {error}"), "report this as a bug".to_owned())
+        (format!("cannot configure TLS ({error})"), "report this as a bug".to_owned())
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -40,7 +40,7 @@ fn system_roots() -> Result<RootCertStore, (String, String)> {
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
         let remedy =
-            "install them (apt-get install ca-certificates), or name a file in the address: ?ca=/path.pem";
+            "install them with `apt-get install ca-certificates`, or add `?ca=/path.pem` to the URL";
         return Err(("this system has no CA certificates".to_owned(), remedy.to_owned()));
     }
     Ok(roots)
@@ -48,8 +48,8 @@ fn system_roots() -> Result<RootCertStore, (String, String)> {
 
 fn read_certificates(path: &Path) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), (String, String)> {
     let failed = |error: &dyn std::fmt::Display| {
-        let problem = format!("the certificate file {} cannot be used: {error}", path.display());
-        (problem, "write the certificate of the CA or of the server into it, in PEM format".to_owned())
+        let problem = format!("the certificate file {} cannot be used ({error})", path.display());
+        (problem, "the file must contain the CA or server certificate in PEM format".to_owned())
     };
     let (mut roots, mut certificates) = (RootCertStore::empty(), Vec::new());
     for certificate in CertificateDer::pem_file_iter(path).map_err(|error| failed(&error))? {
@@ -58,16 +58,16 @@ fn read_certificates(path: &Path) -> Result<(RootCertStore, Vec<CertificateDer<'
         certificates.push(certificate);
     }
     if roots.is_empty() {
-        return Err(failed(&"it has no certificate"));
+        return Err(failed(&"it contains no certificate"));
     }
     Ok((roots, certificates))
 }
 
 /// Accepts a certificate that is byte for byte one of `pinned`, and validates any other against `chain`.
 ///
-/// `openssl req -x509` marks a self-signed certificate as a CA, which path validation refuses for a server. A pinned
-/// certificate identifies the server by its key, so its names and validity period are not checked. The handshake signature
-/// is always verified.
+/// `openssl req -x509` marks a self-signed certificate as a CA, which path validation rejects for a server. A pinned
+/// certificate identifies the server by its key, so its names and validity period are not checked. The handshake
+/// signature is always verified.
 #[derive(Debug)]
 struct FileVerifier {
     pinned: Vec<CertificateDer<'static>>,
