@@ -65,12 +65,12 @@ pub(super) fn care(section: &Section<'_>, findings: &mut Findings<'_>) -> Placed
     };
     PlacedCare {
         value,
-        on_fail: place("on_fail"),
-        optional: place("optional"),
-        restarts: place("restarts"),
+        on_fail: span_of("on_fail"),
+        optional: span_of("optional"),
+        restarts: span_of("restarts"),
         unmanaged,
-        live_migration: place("live_migration"),
-        looks_alive: place("looks_alive"),
-        is_alive: place("is_alive"),
+        live_migration: span_of("live_migration"),
+        looks_alive: span_of("looks_alive"),
+        is_alive: span_of("is_alive"),
     }
 }
