@@ -1,4 +1,4 @@
-//! The types that this monitor knows. One file or folder each.
+//! The resource types that the monitor supports, one module per type.
 
 mod dummy;
 mod file_share;
@@ -21,15 +21,15 @@ use resource_api::message::TypeStanding;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The types of a monitor.
+/// The resource types that are available to a monitor.
 pub struct Registry {
     built_in: BTreeMap<TypeName, Arc<dyn ResourceType>>,
-    /// By the first word of their names.
+    /// Type families, keyed by the prefix of their type names (`ocf`, `systemd`).
     families: BTreeMap<&'static str, Arc<dyn Family>>,
 }
 
 impl Registry {
-    /// What there is on this machine.
+    /// Creates the registry of the built-in types and of this machine's OCF agents and systemd units.
     #[must_use]
     pub fn of_this_machine() -> Self {
         Self::with_types([
@@ -46,19 +46,19 @@ impl Registry {
         .with("systemd", Arc::new(systemd::Systemd::of_this_machine()))
     }
 
-    /// These alone.
+    /// Creates a registry that contains only `types`.
     pub(crate) fn with_types<const N: usize>(types: [(&str, Arc<dyn ResourceType>); N]) -> Self {
-        let named = types.map(|(name, kind)| (name.parse().expect("a built-in name is a name"), kind));
+        let named = types.map(|(name, kind)| (name.parse().expect("built-in type names are valid"), kind));
         Self { built_in: BTreeMap::from(named), families: BTreeMap::new() }
     }
 
-    /// And this family, by the first word of its types' names.
-    pub(crate) fn with(mut self, word: &'static str, family: Arc<dyn Family>) -> Self {
-        self.families.insert(word, family);
+    /// Adds a family under the prefix of its type names.
+    pub(crate) fn with(mut self, prefix: &'static str, family: Arc<dyn Family>) -> Self {
+        self.families.insert(prefix, family);
         self
     }
 
-    /// The type of this name.
+    /// Looks up a type by name.
     pub(crate) fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>> {
         match self.family(kind) {
             Some(family) => family.find(kind),
@@ -70,7 +70,7 @@ impl Registry {
         kind.as_str().split_once(':').and_then(|(first, _)| self.families.get(first))
     }
 
-    /// Why it is not there, and what to do about it.
+    /// Explains why a type is unavailable, and how to fix that.
     pub(crate) fn why_not(&self, kind: &TypeName) -> String {
         match self.family(kind) {
             Some(family) => family.why_not(kind),
@@ -78,20 +78,20 @@ impl Registry {
                 let built_in: Vec<_> = self.built_in.keys().map(TypeName::as_str).collect();
                 let built_in = built_in.join(", ");
                 format!(
-                    "no resource type `{kind}`: built in are {built_in}; an agent is `ocf:PROVIDER:AGENT`, \
-                     a unit `systemd:UNIT`"
+                    "unknown resource type `{kind}`; use a built-in type ({built_in}), `ocf:PROVIDER:AGENT` \
+                     for an agent, or `systemd:UNIT` for a unit"
                 )
             }
         }
     }
 
-    /// All of them.
+    /// Lists all types, each with the problem that makes it unusable on this node, if any.
     pub(crate) fn list(&self) -> Vec<TypeStanding> {
-        let standing = |(name, kind): (&TypeName, &Arc<dyn ResourceType>)| TypeStanding {
+        let availability = |(name, kind): (&TypeName, &Arc<dyn ResourceType>)| TypeStanding {
             name: name.clone(),
             problem: kind.problem(),
         };
         let families = self.families.values().flat_map(|family| family.list());
-        self.built_in.iter().map(standing).chain(families).collect()
+        self.built_in.iter().map(availability).chain(families).collect()
     }
 }

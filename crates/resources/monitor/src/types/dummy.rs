@@ -1,7 +1,7 @@
-//! `dummy`: runs nothing, and remembers that it does.
+//! `dummy`: runs nothing and only records whether it is online.
 //!
-//! What it remembers is a file, so that a probe finds it again after a restart of the monitor, and an
-//! administrator who removes the file sees what a failure is like.
+//! The state is a file, so a probe finds it after a restart of the monitor, and an administrator can simulate a
+//! failure by removing the file.
 
 use super::given;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
@@ -15,7 +15,7 @@ pub(super) struct Dummy;
 
 impl ResourceType for Dummy {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
-        let summary = "Does nothing, for trying out groups and policies.";
+        let summary = "A resource that does nothing, for testing groups and policies.";
         let description = given::described("dummy", summary, Vec::new());
         Box::pin(async move { Ok(description) })
     }
@@ -32,19 +32,19 @@ struct Remembered {
 
 impl Remembered {
     fn do_it(&self, verb: Verb) -> Outcome {
-        let failed = |what: &str, error| {
-            Outcome::failed(Failure::Generic, format!("cannot {what} {}: {error}", self.file.display()))
+        let failed = |action: &str, error| {
+            Outcome::failed(Failure::Generic, format!("cannot {action} {}: {error}", self.file.display()))
         };
         match verb {
             Verb::Validate => Outcome::done(),
             Verb::Probe | Verb::LooksAlive | Verb::IsAlive => match fs::metadata(&self.file) {
                 Ok(_) => Outcome::running(),
                 Err(error) if error.kind() == ErrorKind::NotFound => Outcome::not_running(),
-                Err(error) => failed("look at", error),
+                Err(error) => failed("stat", error),
             },
             Verb::Online => {
-                let made = self.file.parent().map_or(Ok(()), fs::create_dir_all);
-                match made.and_then(|()| fs::write(&self.file, "")) {
+                let created = self.file.parent().map_or(Ok(()), fs::create_dir_all);
+                match created.and_then(|()| fs::write(&self.file, "")) {
                     Ok(()) => Outcome::done(),
                     Err(error) => failed("write", error),
                 }

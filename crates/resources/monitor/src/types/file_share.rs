@@ -1,12 +1,12 @@
-//! `file-share`: a folder exported to clients, over NFS (by Ganesha) or SMB (by Samba).
+//! `file-share`: a directory exported over NFS (NFS-Ganesha) or SMB (Samba).
 //!
-//! Each share has a server of its own, at the group's address, with a configuration that is made anew at
-//! each start; the machine's own servers, if it has some, are not touched. It runs in the foreground as a
-//! `process` does, so all that is said there holds here: it outlives the monitor, is found again, ended
-//! whole, and its end is noticed at once. `online` is done when it answers in its protocol.
+//! Each share has a dedicated server on the group's virtual IP, whose configuration is regenerated at every start.
+//! Other servers on the machine are not affected. The server runs in the foreground like a `process` resource and has
+//! the same guarantees: it outlives the monitor, is adopted by the next one, is stopped with all its children, and its
+//! exit is detected immediately. `online` succeeds when the server responds to a request in its protocol.
 //!
-//! What has to move with the share (what clients hold; who may come) lies on its disk, beside the folder
-//! (`share.rs`). What the servers do with it, and what they refuse: `nfs.rs`, `smb.rs`.
+//! State that must move with the share (client locks, user accounts) is stored on the same disk, next to the shared
+//! directory (`share.rs`). `nfs.rs` and `smb.rs` describe how the servers use it, and their restrictions.
 
 mod nfs;
 mod share;
@@ -25,16 +25,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Both end within milliseconds of being told so, unless a disk makes them wait.
+/// Both servers exit within milliseconds of SIGTERM, unless they are blocked on a disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// testparm reads one small file.
+/// Timeout for `testparm`, which reads one small file.
 const TEST_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The kernel's limit for the path of a socket, without the zero at its end.
+/// The kernel's limit on the path of a Unix socket, excluding the terminating NUL.
 const SOCKET_MAX_BYTES: usize = 107;
 
-/// The type.
+/// The `file-share` resource type.
 #[derive(Default)]
 pub(super) struct FileShare {
     children: Children,
@@ -53,26 +53,26 @@ impl ResourceType for FileShare {
         use given::{or, parameter, required};
         let words = vec!["nfs".to_owned(), "smb".to_owned()];
         let parameters = vec![
-            required(parameter("path", Kind::Text, "The folder.")),
-            required(parameter("protocol", Kind::OneOf { words }, "How clients reach it.")),
+            required(parameter("path", Kind::Text, "The directory to export.")),
+            required(parameter("protocol", Kind::OneOf { words }, "The file sharing protocol.")),
             required(parameter(
                 "listen",
                 Kind::Text,
-                "Where: the group's address, port 2049 (NFS) or 445 (SMB).",
+                "The virtual IP and port: 2049 for NFS, 445 for SMB.",
             )),
-            required(parameter("clients", Kind::Text, "Addresses and networks that may use it.")),
-            or("the folder's own name", parameter("share", Kind::Text, "The name by which clients know it.")),
-            or("false", parameter("read_only", Kind::Flag, "Whether clients may only read.")),
+            required(parameter("clients", Kind::Text, "The addresses and networks that may connect.")),
+            or("the directory name", parameter("share", Kind::Text, "The share name that clients use.")),
+            or("false", parameter("read_only", Kind::Flag, "Whether the share is read-only.")),
             or(
-                "beside the folder",
+                "next to the shared directory",
                 parameter(
                     "state_directory",
                     Kind::Text,
-                    "Where its locks or passwords lie, on the same disk.",
+                    "The directory for locks or passwords, on the same disk.",
                 ),
             ),
         ];
-        let summary = "Exports a folder to clients over NFS or SMB.";
+        let summary = "Exports a directory over NFS or SMB.";
         let description = given::described("file-share", summary, parameters);
         Box::pin(async move { Ok(description) })
     }
@@ -91,7 +91,7 @@ impl ResourceType for FileShare {
 struct Exported {
     share: Share,
     server: Server,
-    /// For what is of this node alone.
+    /// Directory for node-local runtime files.
     run: PathBuf,
 }
 
@@ -120,14 +120,14 @@ impl Exported {
         }
     }
 
-    /// Whether this node can export it: the program that does, and where the state lies.
+    /// Checks that this node can export the share. Returns the server executable and the state directory.
     async fn fits(&self) -> Result<(PathBuf, PathBuf), Outcome> {
         let program = program(self.share.protocol)?;
         if self.share.protocol == Protocol::Nfs {
             nfs::can_keep_its_state(&program).await?;
         }
         if !rustix::process::geteuid().is_root() {
-            let text = "only root can export files of others";
+            let text = "exporting a file share requires root privileges";
             return Err(Outcome::failed(Failure::Permission, text));
         }
         let share = self.share.clone();
@@ -136,7 +136,7 @@ impl Exported {
             && state.join(smb::LONGEST_SOCKET).as_os_str().len() > SOCKET_MAX_BYTES
         {
             let text = format!(
-                "{} is too long for the sockets that smbd makes in it; set a shorter `state_directory`",
+                "the path {} is too long for the sockets that smbd creates in it; set a shorter `state_directory`",
                 state.display()
             );
             return Err(Outcome::failed(Failure::NotConfigured, text));
@@ -144,7 +144,7 @@ impl Exported {
         Ok((program, state))
     }
 
-    /// Makes its folders and its configuration: what is to be run.
+    /// Creates the directories and the server configuration, and returns the job that runs the server.
     async fn prepare(&self) -> Result<Job, Outcome> {
         let (program, state) = self.fits().await?;
         let (share, run) = (self.share.clone(), self.run.clone());
@@ -153,8 +153,8 @@ impl Exported {
         Ok(match self.share.protocol {
             Protocol::Nfs => {
                 let job = job.arg("-F").arg("-L").arg("STDERR").arg("-f").arg(config);
-                // It would give itself a name on the bus, by which others could tell it what to do, and
-                // which only one of several shares can have.
+                // Keep Ganesha off the system bus: its bus name would let other processes control it, and only one
+                // of several shares could own that name.
                 job.arg("-p").arg(self.run.join("pid")).env("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/dev/null")
             }
             Protocol::Smb => {
@@ -163,7 +163,7 @@ impl Exported {
                     process::run(&test, TEST_DEADLINE).await.map_err(|error| failed(error.to_string()))?;
                 if tested.how != RunEnd::Exited(0) {
                     let text = format!(
-                        "smbd's configuration is refused; `testparm -s {}` says why",
+                        "the smbd configuration is invalid; run `testparm -s {}` for details",
                         config.display()
                     );
                     return Err(failed(text).with_output(&tested.output));
@@ -174,21 +174,21 @@ impl Exported {
     }
 }
 
-/// Writes down all that its server needs: the file of the configuration.
+/// Creates the server's directories and configuration file, and returns the path of that file.
 fn write(share: &Share, state: &Path, run: &Path) -> Result<PathBuf, Outcome> {
-    let (name, config, state_folders, run_folders) = match share.protocol {
+    let (name, config, state_dirs, run_dirs) = match share.protocol {
         Protocol::Nfs => ("ganesha.conf", nfs::config(share, state, run), &[][..], &[][..]),
         Protocol::Smb => {
             ("smb.conf", smb::config(share, state, run), &smb::STATE_FOLDERS[..], &smb::RUN_FOLDERS[..])
         }
     };
-    let cannot = |what: &Path, error| failed(format!("cannot make {}: {error}", what.display()));
+    let cannot = |path: &Path, error| failed(format!("cannot create {}: {error}", path.display()));
     make_state(state).map_err(|error| cannot(state, error))?;
     make_private(run).map_err(|error| cannot(run, error))?;
-    for (folder, below) in [(state, state_folders), (run, run_folders)] {
-        for name in below {
-            let folder = folder.join(name);
-            fs::create_dir_all(&folder).map_err(|error| cannot(&folder, error))?;
+    for (dir, subdirs) in [(state, state_dirs), (run, run_dirs)] {
+        for name in subdirs {
+            let dir = dir.join(name);
+            fs::create_dir_all(&dir).map_err(|error| cannot(&dir, error))?;
         }
     }
     let file = state.join(name);
@@ -196,7 +196,7 @@ fn write(share: &Share, state: &Path, run: &Path) -> Result<PathBuf, Outcome> {
     Ok(file)
 }
 
-/// Work on a disk that may not answer: away from the thread that serves everybody.
+/// Runs disk I/O on the blocking pool, so that an unresponsive disk does not stall the monitor's thread.
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Outcome> + Send + 'static,
 ) -> Result<T, Outcome> {
@@ -214,7 +214,7 @@ impl Resource for Exported {
     }
 }
 
-/// The server's program.
+/// Finds the server executable for `protocol`.
 fn program(protocol: Protocol) -> Result<PathBuf, Outcome> {
     let (programs, packages) = match protocol {
         Protocol::Nfs => (nfs::PROGRAMS, "nfs-ganesha nfs-ganesha-vfs"),
@@ -222,7 +222,7 @@ fn program(protocol: Protocol) -> Result<PathBuf, Outcome> {
     };
     programs.into_iter().map(PathBuf::from).find(|path| path.is_file()).ok_or_else(|| {
         let text = format!(
-            "no server for {} is installed on this node; on Debian: `apt-get install {packages}`",
+            "no {} server is installed on this node; on Debian, run `apt-get install {packages}`",
             protocol.word()
         );
         Outcome::failed(Failure::NotInstalled, text)

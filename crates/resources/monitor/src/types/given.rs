@@ -1,13 +1,13 @@
-//! The parameters of a built-in type's resource, read.
+//! Describes and parses the parameters of built-in resource types.
 //!
-//! The daemon has checked them against the type's table when the file was applied. This is the second
-//! line: a daemon of another version, or a test client, may send anything, and gets an answer.
+//! The daemon validates parameters when the cluster configuration is applied. They are validated again here, because
+//! a daemon of another version or a test client may send anything, and must get an error in response.
 
 use model::desired::{Value, parse_duration};
 use resource_api::{Failure, Instance, Kind, Outcome, Parameter, TypeDescription, Verb};
 use std::time::Duration;
 
-/// What every built-in type can.
+/// The verbs that every built-in type implements.
 pub(super) const VERBS: [Verb; 7] = [
     Verb::Validate,
     Verb::Probe,
@@ -18,7 +18,7 @@ pub(super) const VERBS: [Verb; 7] = [
     Verb::IsAlive,
 ];
 
-/// A built-in type's description.
+/// Builds the description of a built-in type.
 pub(super) fn described(name: &str, summary: &str, parameters: Vec<Parameter>) -> TypeDescription {
     TypeDescription {
         name: name.to_owned(),
@@ -32,7 +32,7 @@ pub(super) fn described(name: &str, summary: &str, parameters: Vec<Parameter>) -
     }
 }
 
-/// A row of a type's table.
+/// Builds the description of an optional parameter without a default.
 pub(super) fn parameter(name: &str, kind: Kind, summary: &str) -> Parameter {
     Parameter {
         name: name.to_owned(),
@@ -46,57 +46,57 @@ pub(super) fn parameter(name: &str, kind: Kind, summary: &str) -> Parameter {
     }
 }
 
-/// Whoever has this parameter must give it.
+/// Marks a parameter as required.
 pub(super) fn required(parameter: Parameter) -> Parameter {
     Parameter { required: true, ..parameter }
 }
 
-/// What holds where it is not given.
+/// Sets the default that is shown for a parameter.
 pub(super) fn or(default: &str, parameter: Parameter) -> Parameter {
     Parameter { default: Some(default.to_owned()), ..parameter }
 }
 
-/// A parameter is wrong on every node.
+/// Returns the failure for a parameter that is invalid on every node. `why` follows the name in the message.
 pub(super) fn wrong(name: &str, why: &str) -> Outcome {
     Outcome::failed(Failure::NotConfigured, format!("`{name}` {why}"))
 }
 
-/// A text that says something.
+/// Reads an optional string parameter, which must not be empty or contain NUL.
 pub(super) fn text<'a>(instance: &'a Instance, name: &str) -> Result<Option<&'a str>, Outcome> {
     match instance.parameters.get(name) {
         None => Ok(None),
         Some(Value::Text(text)) if !text.is_empty() && !text.contains('\0') => Ok(Some(text)),
-        Some(_) => Err(wrong(name, "is no text")),
+        Some(_) => Err(wrong(name, "must be a non-empty string")),
     }
 }
 
-/// The same, of one that must be there.
+/// Reads a required string parameter.
 pub(super) fn needed<'a>(instance: &'a Instance, name: &str) -> Result<&'a str, Outcome> {
     text(instance, name)?.ok_or_else(|| wrong(name, "is missing"))
 }
 
-/// A list of texts; empty if it is not given.
+/// Reads a list of strings. The list is empty if the parameter is not set.
 pub(super) fn list<'a>(instance: &'a Instance, name: &str) -> Result<&'a [String], Outcome> {
     match instance.parameters.get(name) {
         None => Ok(&[]),
         Some(Value::List(list)) if list.iter().all(|text| !text.contains('\0')) => Ok(list),
-        Some(_) => Err(wrong(name, "is no list of texts, such as [\"/usr/bin/sleep\", \"60\"]")),
+        Some(_) => Err(wrong(name, "must be a list of strings, such as [\"/usr/bin/sleep\", \"60\"]")),
     }
 }
 
-/// A time such as `10s`.
+/// Reads a duration such as `10s`.
 pub(super) fn duration(instance: &Instance, name: &str, default: Duration) -> Result<Duration, Outcome> {
     match text(instance, name)? {
         None => Ok(default),
-        Some(text) => parse_duration(text).ok_or_else(|| wrong(name, "is no time such as \"10s\"")),
+        Some(text) => parse_duration(text).ok_or_else(|| wrong(name, "must be a duration, such as \"10s\"")),
     }
 }
 
-/// A whole number that is not negative.
+/// Reads a non-negative integer.
 pub(super) fn number(instance: &Instance, name: &str, default: u32) -> Result<u32, Outcome> {
     match instance.parameters.get(name) {
         None => Ok(default),
         Some(Value::Number(number)) => u32::try_from(*number).map_err(|_| wrong(name, "is out of range")),
-        Some(_) => Err(wrong(name, "is no number")),
+        Some(_) => Err(wrong(name, "must be an integer")),
     }
 }

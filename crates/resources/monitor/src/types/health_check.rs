@@ -1,8 +1,8 @@
-//! `health-check`: fails when something else does not answer.
+//! `health-check`: fails when a URL, TCP endpoint or command stops responding.
 //!
-//! It runs nothing. That it is online means: the check has succeeded once, and is repeated. Then one
-//! failure is an accident, and so many in a row are a fact that is told. In between, looks answer by what
-//! the last check found, so that the monitor's intervals and this type's own do not add up.
+//! The resource runs no service. Online means that the check has succeeded once and is being repeated. The resource
+//! fails only after `failures` consecutive failed checks. Between checks, `looks-alive` returns the cached result, so
+//! that the monitor's interval and this type's own do not add up.
 
 use super::given;
 use super::http::{Expected, Url};
@@ -22,27 +22,27 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(5);
 const FAILURES: u32 = 3;
 
-/// While it is to come online, the check is repeated faster than this: a takeover waits for it.
+/// Upper limit on the check interval during `online`, because a failover waits for the first success.
 const ONLINE_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-/// Of the deadline of `online`, what is kept back to say why.
+/// Part of the `online` deadline that is reserved for reporting the failure.
 const RESERVE: Duration = Duration::from_millis(200);
 
-/// The type.
+/// The `health-check` resource type.
 pub(super) struct HealthCheck;
 
 impl ResourceType for HealthCheck {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         use given::{or, parameter};
         let parameters = vec![
-            parameter("url", Kind::Text, "Is fetched; an answer below 400 is good."),
-            parameter("tcp", Kind::Text, "Is connected to."),
-            parameter("command", Kind::Text, "Is run; exit code 0 is good."),
-            or("10s", parameter("interval", Kind::Duration, "From one check to the next.")),
-            or("5s", parameter("timeout", Kind::Duration, "What takes longer has failed.")),
-            or("3", parameter("failures", Kind::Number, "Failures in a row that count.")),
+            parameter("url", Kind::Text, "The URL to fetch; a status below 400 is a success."),
+            parameter("tcp", Kind::Text, "The address and port to connect to."),
+            parameter("command", Kind::Text, "The command to run; exit code 0 is a success."),
+            or("10s", parameter("interval", Kind::Duration, "The interval between checks.")),
+            or("5s", parameter("timeout", Kind::Duration, "The timeout of each check.")),
+            or("3", parameter("failures", Kind::Number, "Consecutive failed checks after which the resource fails.")),
         ];
-        let summary = "Fails when something else does not answer.";
+        let summary = "Fails when a URL, TCP port or command stops responding.";
         let description = given::described("health-check", summary, parameters);
         Box::pin(async move { Ok(description) })
     }
@@ -53,7 +53,7 @@ impl ResourceType for HealthCheck {
             interval: given::duration(instance, "interval", INTERVAL)?,
             timeout: given::duration(instance, "timeout", TIMEOUT)?,
             failures: match given::number(instance, "failures", FAILURES)? {
-                0 => return Err(given::wrong("failures", "is to be at least 1")),
+                0 => return Err(given::wrong("failures", "must be at least 1")),
                 failures => failures,
             },
             online: context.place.run_dir.join("health-check").join(instance.id.file_name()),
@@ -75,50 +75,50 @@ impl Target {
         match (url, tcp, given::list(instance, "command")?) {
             (Some(url), None, []) => Url::parse(url).map(Self::Url).map_err(|why| given::wrong("url", why)),
             (None, Some(tcp), []) => {
-                let why = "is no address with a port, such as \"10.0.0.1:80\"";
+                let why = "must be an address and port, such as \"10.0.0.1:80\"";
                 tcp.parse().map(Self::Tcp).map_err(|_| given::wrong("tcp", why))
             }
             (None, None, [program, args @ ..]) => {
                 if !program.starts_with('/') {
-                    return Err(given::wrong("command", "needs an absolute path"));
+                    return Err(given::wrong("command", "must start with an absolute path"));
                 }
                 let job = Job::new(program).env("PATH", super::process::SEARCH_PATH);
                 Ok(Self::Command(args.iter().fold(job, Job::arg)))
             }
             _ => {
-                let why = "exactly one of `url`, `tcp` and `command` is needed";
+                let why = "exactly one of `url`, `tcp` and `command` must be set";
                 Err(Outcome::failed(Failure::NotConfigured, why))
             }
         }
     }
 
-    /// Checks once; why it failed. A command that takes too long is killed.
-    async fn check(&self, at_most: Duration) -> Result<(), Outcome> {
+    /// Runs one check. A command that exceeds the time limit is killed.
+    async fn check(&self, time_limit: Duration) -> Result<(), Outcome> {
         let failed = |why: String| Outcome::failed(Failure::Generic, why);
-        let late = || format!("there was no answer within {} ms", at_most.as_millis());
+        let timed_out = || format!("no response within {}", model::HumanDuration(time_limit));
         match self {
-            Self::Url(url) => match timeout(at_most, url.check(&Expected::default())).await {
-                Ok(answered) => answered.map_err(failed),
-                Err(_) => Err(failed(late())),
+            Self::Url(url) => match timeout(time_limit, url.check(&Expected::default())).await {
+                Ok(result) => result.map_err(failed),
+                Err(_) => Err(failed(timed_out())),
             },
-            Self::Tcp(address) => match timeout(at_most, TcpStream::connect(address)).await {
+            Self::Tcp(address) => match timeout(time_limit, TcpStream::connect(address)).await {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(error)) => Err(failed(format!("cannot connect to {address}: {error}"))),
-                Err(_) => Err(failed(late())),
+                Err(_) => Err(failed(timed_out())),
             },
             Self::Command(job) => {
                 let program = job.program.display();
-                let ended = run(job, at_most).await.map_err(|error| match job.program.exists() {
+                let ended = run(job, time_limit).await.map_err(|error| match job.program.exists() {
                     true => failed(error.to_string()),
                     false => Outcome::failed(Failure::NotInstalled, error.to_string()),
                 })?;
                 match ended.how {
                     RunEnd::Exited(0) => Ok(()),
-                    RunEnd::Exited(code) => Err(failed(format!("{program} ended with code {code}"))),
+                    RunEnd::Exited(code) => Err(failed(format!("{program} exited with code {code}"))),
                     RunEnd::Signalled(signal) => {
-                        Err(failed(format!("{program} was ended by signal {signal}")))
+                        Err(failed(format!("{program} was killed by signal {signal}")))
                     }
-                    RunEnd::TimedOut => Err(failed(format!("{program}: {}", late()))),
+                    RunEnd::TimedOut => Err(failed(format!("{program}: {}", timed_out()))),
                 }
                 .map_err(|why| why.with_output(&ended.output))
             }
@@ -130,7 +130,7 @@ impl Target {
 #[derive(Default)]
 struct CheckHistory {
     in_a_row: u32,
-    /// The last failure, while there is one.
+    /// The failure of the last check, if it failed.
     why: Option<Outcome>,
     last: Option<Instant>,
 }
@@ -140,7 +140,7 @@ struct Checked {
     interval: Duration,
     timeout: Duration,
     failures: u32,
-    /// Is there while it is online, and so a later monitor knows.
+    /// Marker file that exists while the resource is online, so that the state survives a monitor restart.
     online: PathBuf,
     found: Mutex<CheckHistory>,
 }
@@ -170,8 +170,8 @@ impl Checked {
             Verb::Online => match self.succeeded_within(request.deadline).await {
                 Err(why) => why,
                 Ok(()) => {
-                    let made = self.online.parent().map_or(Ok(()), fs::create_dir_all);
-                    match made.and_then(|()| fs::write(&self.online, "")) {
+                    let created = self.online.parent().map_or(Ok(()), fs::create_dir_all);
+                    match created.and_then(|()| fs::write(&self.online, "")) {
                         Ok(()) => Outcome::done(),
                         Err(error) => file("write", error),
                     }
@@ -189,7 +189,7 @@ impl Checked {
         self.online.exists()
     }
 
-    /// Repeats the check until it succeeds; why it did not, in time to say so.
+    /// Repeats the check until it succeeds. Returns the last failure early enough to report it before the deadline.
     async fn succeeded_within(&self, deadline: Duration) -> Result<(), Outcome> {
         let until = Instant::now() + deadline.saturating_sub(RESERVE.min(deadline / 2));
         loop {
@@ -211,27 +211,27 @@ impl Checked {
     }
 
     fn note(&self, checked: Result<(), Outcome>) {
-        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.last = Some(Instant::now());
-        found.in_a_row = if checked.is_ok() { 0 } else { found.in_a_row.saturating_add(1) };
-        found.why = checked.err();
+        let mut history = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        history.last = Some(Instant::now());
+        history.in_a_row = if checked.is_ok() { 0 } else { history.in_a_row.saturating_add(1) };
+        history.why = checked.err();
     }
 
-    /// How it is, by what was found so far.
+    /// Derives the state of the resource from the checks so far.
     fn verdict(&self) -> Outcome {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        match &found.why {
-            Some(why) if found.in_a_row >= self.failures => {
-                Outcome { text: format!("{}, {} times in a row", why.text, found.in_a_row), ..why.clone() }
+        let history = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        match &history.why {
+            Some(why) if history.in_a_row >= self.failures => {
+                Outcome { text: format!("{} ({} times in a row)", why.text, history.in_a_row), ..why.clone() }
             }
             _ => Outcome::running(),
         }
     }
 
-    /// How long it is until the next check.
+    /// Returns the time until the next check is due.
     fn due_in(&self) -> Duration {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.last.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()))
+        let history = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        history.last.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()))
     }
 }
 
@@ -240,8 +240,8 @@ impl Resource for Checked {
         Box::pin(async move { self.do_it(request).await })
     }
 
-    /// Checks at its own interval, and ends when it is a fact that something is wrong. From then on the
-    /// looks find out whether that is still so.
+    /// Checks at the configured interval and returns when the failure threshold is reached. After that, the monitor's
+    /// regular health checks determine whether the failure persists.
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
             if !self.is_online() {

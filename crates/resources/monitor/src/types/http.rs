@@ -1,50 +1,50 @@
-//! The smallest client of HTTP/1.1: one GET, and the status that it is answered with.
+//! A minimal HTTP/1.1 client for health checks: sends one GET request and checks the response.
 //!
-//! For health checks. It follows no redirection (a status below 400 is good as it is), reads a body only
-//! where a text is expected in it, and speaks no TLS: whoever has to check an `https` address knows which
-//! certificates to trust, and says so to `curl` in a command.
+//! It does not follow redirects (any status below 400 counts as success), reads the body only if a text is expected in
+//! it, and does not support TLS. To check an `https` URL, the administrator uses a `curl` command, which can specify
+//! the trusted certificates.
 
 use std::net::{IpAddr, SocketAddr};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// What is fetched.
+/// A parsed `http` URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Url {
-    /// Name or address, without brackets.
+    /// Host name or IP address, without brackets.
     host: String,
     port: u16,
-    /// What the server is told that its name is.
+    /// The value of the `Host` header.
     authority: String,
     /// Path and query.
     path: String,
 }
 
-/// A status line is a few dozen bytes. Whoever sends more without an end of line speaks something else.
+/// Limit in bytes. A status line has a few dozen, so a longer first line belongs to another protocol.
 const STATUS_LINE_MAX: u64 = 1 << 10;
 
-/// What is looked through for a text.
+/// Maximum number of response bytes that are searched for the expected text.
 const BODY_MAX: u64 = 1 << 20;
 
-/// What a good answer is.
+/// The criteria for a successful response.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Expected {
-    /// Its status; any below 400, if nothing is said.
+    /// The required status code; `None` accepts any code below 400.
     pub(super) status: Option<u16>,
-    /// What its body has in it, in the first MiB.
+    /// Text that must occur in the first MiB of the body.
     pub(super) text: Option<String>,
 }
 
 impl Url {
-    /// Reads `http://host[:port][/path]`. The error says what is wrong with it.
+    /// Parses `http://host[:port][/path]`. The error is a phrase that follows the parameter name.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let Some(rest) = text.strip_prefix("http://") else {
             return Err(match text.starts_with("https://") {
                 true => {
-                    "is an https address, which is not checked by itself: use \
+                    "is an https URL, which is not supported directly; use \
                      command = [\"/usr/bin/curl\", \"-fsS\", \"--max-time\", \"5\", \"https://…\"]"
                 }
-                false => "does not begin with http://",
+                false => "must start with http://",
             });
         };
         let rest = rest.split('#').next().unwrap_or_default();
@@ -52,22 +52,22 @@ impl Url {
         let (authority, path) = rest.split_at(at);
         let (host, port) = match authority.strip_prefix('[') {
             Some(v6) => {
-                let (host, port) = v6.split_once(']').ok_or("has a bracket without an end")?;
-                host.parse::<std::net::Ipv6Addr>().map_err(|_| "has no IPv6 address in its brackets")?;
+                let (host, port) = v6.split_once(']').ok_or("has an unclosed bracket")?;
+                host.parse::<std::net::Ipv6Addr>().map_err(|_| "has an invalid IPv6 address in brackets")?;
                 (host, port.strip_prefix(':'))
             }
             None => authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port))),
         };
-        let port = port.map_or(Ok(80), str::parse).map_err(|_| "has no port number after its colon")?;
+        let port = port.map_or(Ok(80), str::parse).map_err(|_| "has an invalid port number")?;
         if host.is_empty() || authority.contains('@') {
-            return Err("needs a host, and can have no user");
+            return Err("must have a host and must not have a user name");
         }
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         let url = Self { host: host.to_owned(), port, authority: authority.to_owned(), path };
-        if url.is_clean() { Ok(url) } else { Err("has a space or a control character in it") }
+        if url.is_clean() { Ok(url) } else { Err("must not contain spaces or control characters") }
     }
 
-    /// This path of the server at that address, which answers to this name.
+    /// Builds the URL of `path` on the server at `address`, with `name` as the `Host` header if given.
     pub(super) fn from_parts(
         address: SocketAddr,
         name: Option<&str>,
@@ -78,45 +78,45 @@ impl Url {
             Self { host: address.ip().to_string(), port: address.port(), authority, path: path.to_owned() };
         match path.starts_with('/') && url.is_clean() {
             true => Ok(url),
-            false => Err("must begin with a slash and have no space or control character in it"),
+            false => Err("must start with a slash and must not contain spaces or control characters"),
         }
     }
 
-    /// Fetches it: the status and, if that is wanted, what came with it; or why there is none. Whoever asks
-    /// keeps the deadline.
+    /// Sends the request and returns the status code and the raw response, which includes the body if `with_body` is
+    /// set. The caller must apply a timeout.
     async fn get(&self, with_body: bool) -> Result<(u16, Vec<u8>), String> {
         let mut stream = self.connect().await?;
-        // In the older version a body comes as it is, and ends with the connection.
+        // In HTTP/1.0 the body is not chunked and ends when the connection closes.
         let version = if with_body { "1.0" } else { "1.1" };
         let request = format!(
             "GET {} HTTP/{version}\r\nHost: {}\r\nUser-Agent: steadfast\r\nAccept: */*\r\nConnection: close\r\n\r\n",
             self.path, self.authority
         );
-        let broken = |error: std::io::Error| format!("the connection to {} broke: {error}", self.authority);
+        let broken = |error: std::io::Error| format!("the connection to {} failed: {error}", self.authority);
         stream.write_all(request.as_bytes()).await.map_err(broken)?;
-        let most = if with_body { BODY_MAX } else { STATUS_LINE_MAX };
-        let (mut answer, mut stream) = (Vec::new(), stream.take(most));
-        while with_body || !answer.contains(&b'\n') {
-            if stream.read_buf(&mut answer).await.map_err(broken)? == 0 {
+        let max_bytes = if with_body { BODY_MAX } else { STATUS_LINE_MAX };
+        let (mut response, mut stream) = (Vec::new(), stream.take(max_bytes));
+        while with_body || !response.contains(&b'\n') {
+            if stream.read_buf(&mut response).await.map_err(broken)? == 0 {
                 break;
             }
         }
-        let status = status(&answer).ok_or_else(|| format!("what {} answers is not HTTP", self.authority))?;
-        Ok((status, answer))
+        let status = status(&response).ok_or_else(|| format!("the response from {} is not HTTP", self.authority))?;
+        Ok((status, response))
     }
 
-    /// Fetches it; the error says what is not as expected.
+    /// Fetches the URL and compares the response with `expected`.
     pub(super) async fn check(&self, expected: &Expected) -> Result<(), String> {
-        let (status, answer) = self.get(expected.text.is_some()).await?;
-        let what = || format!("http://{}{} is answered with status {status}", self.authority, self.path);
+        let (status, response) = self.get(expected.text.is_some()).await?;
+        let summary = || format!("http://{}{} returned status {status}", self.authority, self.path);
         match expected.status {
-            Some(wanted) if wanted != status => return Err(format!("{}, not {wanted}", what())),
-            None if status >= 400 => return Err(what()),
+            Some(wanted) if wanted != status => return Err(format!("{}, expected {wanted}", summary())),
+            None if status >= 400 => return Err(summary()),
             _ => {}
         }
         match &expected.text {
-            Some(text) if !holds(&answer, text) => {
-                Err(format!("{}, and {text:?} is not in what comes with it", what()))
+            Some(text) if !holds(&response, text) => {
+                Err(format!("{}, but the body does not contain {text:?}", summary()))
             }
             _ => Ok(()),
         }
@@ -136,16 +136,16 @@ impl Url {
     }
 }
 
-/// Whether the body of an answer has this in it.
-fn holds(answer: &[u8], text: &str) -> bool {
-    let end_of_head = answer.windows(4).position(|four| four == b"\r\n\r\n");
-    let body = end_of_head.map_or(&[][..], |at| &answer[at + 4..]);
+/// Whether the body of the response contains `text`.
+fn holds(response: &[u8], text: &str) -> bool {
+    let end_of_head = response.windows(4).position(|four| four == b"\r\n\r\n");
+    let body = end_of_head.map_or(&[][..], |at| &response[at + 4..]);
     body.windows(text.len().max(1)).any(|part| part == text.as_bytes())
 }
 
-/// The status in the first line of an answer.
-fn status(answer: &[u8]) -> Option<u16> {
-    let line = std::str::from_utf8(answer.split(|byte| *byte == b'\n').next()?).ok()?;
+/// Parses the status code from the first line of a response.
+fn status(response: &[u8]) -> Option<u16> {
+    let line = std::str::from_utf8(response.split(|byte| *byte == b'\n').next()?).ok()?;
     let mut words = line.strip_prefix("HTTP/1.")?.split_ascii_whitespace();
     words.next()?;
     words.next()?.parse().ok().filter(|status| (100..1000).contains(status))
@@ -188,9 +188,9 @@ mod tests {
 
     #[test]
     fn a_text_is_looked_for_in_the_body_alone() {
-        let answer = b"HTTP/1.1 200 OK\r\nX: shop\r\n\r\nall \xff well\n";
-        assert!(holds(answer, "well") && holds(answer, "all "));
-        assert!(!holds(answer, "shop") && !holds(answer, "ill") && !holds(b"HTTP/1.1 200 OK\r\n", "OK"));
+        let response = b"HTTP/1.1 200 OK\r\nX: shop\r\n\r\nall \xff well\n";
+        assert!(holds(response, "well") && holds(response, "all "));
+        assert!(!holds(response, "shop") && !holds(response, "ill") && !holds(b"HTTP/1.1 200 OK\r\n", "OK"));
     }
 
     #[test]

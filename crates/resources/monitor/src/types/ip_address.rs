@@ -1,21 +1,18 @@
-//! `ip-address`: an address that clients use, on the node that owns the group.
+//! `ip-address`: a virtual IP on the node that owns the group.
 //!
-//! * The address is on an interface, or not: the kernel is asked each time, nothing is remembered.
-//! * Before it is added, the network is asked whether somebody else has it (`probe.rs`); after that the
-//!   network is told that we have it, again and again, and another host that has it too is reported
-//!   (`announce.rs`, `rival.rs`).
-//! * That it was taken away, or its interface set down, is noticed at once: the kernel says so
-//!   (`netlink.rs`, in the bytes of `message.rs`). What another program removed while there is a lease is
-//!   put back (`restore.rs`).
+//! * The state is queried from the kernel every time; nothing is cached.
+//! * Duplicate address detection runs before the address is added (`probe.rs`). Afterwards the address is announced
+//!   periodically, and another host that uses it is reported (`announce.rs`, `conflict.rs`).
+//! * Netlink notifications show immediately that the address was removed or its interface went down (`netlink.rs`,
+//!   encoded by `message.rs`). An address that another program removes during the lease is restored (`restore.rs`).
 //!
-//! Arguments of `online`: `skip-probe=true` does not ask the network, after an orderly release by the
-//! former owner; `members` holds hardware addresses, with commas between, whose answers are no conflict.
+//! Arguments of `online`: `skip-probe=true` skips duplicate address detection after a graceful release by the previous
+//! owner; `members` is a comma-separated list of MAC addresses whose responses do not count as conflicts.
 //!
-//! Taking the address away means every copy of it on this node, unless an interface is set: a node
-//! answers for an address on all its interfaces, wherever it is configured.
+//! `offline` removes the address from all interfaces of this node unless `interface` is set, because a node responds
+//! for an address on all its interfaces, wherever it is configured.
 //!
-//! Deliberately absent: the gate that closes by itself when the right to the address ends, and the
-//! renewal of the address's lifetime: both belong to grants.
+//! The lease gate and the renewal of the address lifetime are deliberately not handled here: both belong to the lease.
 
 mod announce;
 mod frames;
@@ -50,20 +47,20 @@ pub(super) struct IpAddress;
 impl ResourceType for IpAddress {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         let address =
-            parameter("address", Kind::Text, "The address, with the length of its network's prefix.");
-        let interface = parameter("interface", Kind::Text, "The network interface that carries it.");
+            parameter("address", Kind::Text, "The IP address with its prefix length.");
+        let interface = parameter("interface", Kind::Text, "The network interface for the address.");
         let parameters = vec![
             Parameter { unique: true, ..required(address) },
-            or("the one with an address of the same network", interface),
+            or("the interface with an address in the same network", interface),
         ];
-        let summary = "An address that clients use, on the node that owns the group.";
+        let summary = "A virtual IP on the node that owns the group.";
         let described = given::described("ip-address", summary, parameters);
         Box::pin(async move { Ok(described) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let network = given::needed(instance, "address")?.parse();
-        let network = network.map_err(|error| given::wrong("address", &format!("is wrong: {error}")))?;
+        let network = network.map_err(|error| given::wrong("address", &format!("is invalid: {error}")))?;
         let interface = given::text(instance, "interface")?.map(str::to_owned);
         let (id, context) = (instance.id.clone(), context.clone());
         Ok(Arc::new(Address { id, context, network, interface, announcing: Mutex::new(None) }))
@@ -78,7 +75,7 @@ struct Address {
     announcing: Mutex<Option<Announcing>>,
 }
 
-/// What the kernel says of interfaces and addresses now.
+/// A snapshot of the kernel's interfaces and addresses.
 struct Sight {
     netlink: Netlink,
     links: Vec<Link>,
@@ -87,36 +84,36 @@ struct Sight {
 
 impl Address {
     fn look(&self) -> Result<Sight, Outcome> {
-        let look = || -> io::Result<Sight> {
+        let query = || -> io::Result<Sight> {
             let mut netlink = Netlink::open()?;
             let (links, addresses) = (netlink.links()?, netlink.addresses(self.network.address)?);
             Ok(Sight { netlink, links, addresses })
         };
-        look().map_err(|error| failed("ask the kernel for interfaces and addresses", &error))
+        query().map_err(|error| failed("list the interfaces and addresses", &error))
     }
 
-    /// Where the address is, on an interface where it may be.
-    fn copies<'s>(&'s self, sight: &'s Sight) -> impl Iterator<Item = (&'s Held, &'s Link)> {
-        let with_links = sight.addresses.iter().filter_map(|held| {
-            let link = sight.links.iter().find(|link| link.index == held.index)?;
-            Some((held, link))
+    /// Returns the assignments of the virtual IP, restricted to `interface` if that is set.
+    fn copies<'s>(&'s self, snapshot: &'s Sight) -> impl Iterator<Item = (&'s Held, &'s Link)> {
+        let with_links = snapshot.addresses.iter().filter_map(|assigned| {
+            let link = snapshot.links.iter().find(|link| link.index == assigned.index)?;
+            Some((assigned, link))
         });
-        with_links.filter(|(held, link)| {
-            held.network.address == self.network.address
+        with_links.filter(|(assigned, link)| {
+            assigned.network.address == self.network.address
                 && self.interface.as_ref().is_none_or(|wanted| link.is_called(wanted))
         })
     }
 
-    /// Whether it is there, and of use.
+    /// Checks that the address is assigned and that its interface is operational.
     fn state(&self) -> Outcome {
-        let sight = match self.look() {
-            Ok(sight) => sight,
+        let snapshot = match self.look() {
+            Ok(snapshot) => snapshot,
             Err(outcome) => return outcome,
         };
-        let Some((held, link)) = self.copies(&sight).next() else { return Outcome::not_running() };
-        let found = format!("{} is on {}", show(&held.network), link.name);
-        if held.network.prefix_bits != self.network.prefix_bits {
-            let why = format!("{found}, but is to be {}", show(&self.network));
+        let Some((assigned, link)) = self.copies(&snapshot).next() else { return Outcome::not_running() };
+        let found = format!("{} is on {}", show(&assigned.network), link.name);
+        if assigned.network.prefix_bits != self.network.prefix_bits {
+            let why = format!("{found}, but the configured address is {}", show(&self.network));
             return Outcome::failed(Failure::Generic, why);
         }
         match works(link) {
@@ -125,33 +122,34 @@ impl Address {
         }
     }
 
-    /// Whether it could be brought online here.
+    /// Checks that the address could be brought online on this node.
     fn validate(&self) -> Outcome {
-        let possible = self.look().and_then(|sight| {
-            let link = self.choose(&sight)?;
+        let possible = self.look().and_then(|snapshot| {
+            let link = self.choose(&snapshot)?;
             works(link).map_err(|why| Outcome::failed(Failure::Generic, why))
         });
         possible.err().unwrap_or_else(Outcome::done)
     }
 
-    fn choose<'s>(&self, sight: &'s Sight) -> Result<&'s Link, Outcome> {
-        choose(&self.network, self.interface.as_deref(), &sight.links, &sight.addresses)
+    fn choose<'s>(&self, snapshot: &'s Sight) -> Result<&'s Link, Outcome> {
+        choose(&self.network, self.interface.as_deref(), &snapshot.links, &snapshot.addresses)
             .map_err(|why| Outcome::failed(Failure::Arguments, why))
     }
 
     async fn online(&self, request: &Request) -> Result<Outcome, Outcome> {
-        let mut sight = self.look()?;
-        let chosen = self.choose(&sight);
-        if let Some((held, link)) = self.copies(&sight).next() {
-            // One that is there is kept where it is, unless it would have to be somewhere else.
-            let fits = held.network == self.network && !chosen.is_ok_and(|chosen| chosen.index != link.index);
+        let mut snapshot = self.look()?;
+        let chosen = self.choose(&snapshot);
+        if let Some((assigned, link)) = self.copies(&snapshot).next() {
+            // Keep an existing assignment, unless its prefix length or interface is wrong.
+            let fits = assigned.network == self.network && !chosen.is_ok_and(|chosen| chosen.index != link.index);
             if !fits {
-                let (there, name) = (show(&held.network), &link.name);
-                let why = format!("{there} is on {name} already; `ip address del {there} dev {name}`");
+                let (there, name) = (show(&assigned.network), &link.name);
+                let why =
+                    format!("{there} is already on {name}; remove it with `ip address del {there} dev {name}`");
                 return Err(Outcome::failed(Failure::Arguments, why));
             }
             works(link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
-            self.announce_address(link, &sight.links)?;
+            self.announce_address(link, &snapshot.links)?;
             return Ok(Outcome::done());
         }
         let link = chosen?.clone();
@@ -160,30 +158,30 @@ impl Address {
             self.nobody_else(&link, request).await?;
         }
         keep_the_others(&link);
-        let held = Held { index: link.index, network: self.network, is_deprecated: false, valid_secs: None };
-        let has_route = has_own_address(&held, &sight.addresses);
+        let assigned = Held { index: link.index, network: self.network, is_deprecated: false, valid_secs: None };
+        let has_route = has_own_address(&assigned, &snapshot.addresses);
         let what = || format!("add {} to {}", show(&self.network), link.name);
-        sight.netlink.add(&held, has_route).map_err(|error| failed(&what(), &error))?;
-        self.announce_address(&link, &sight.links)?;
+        snapshot.netlink.add(&assigned, has_route).map_err(|error| failed(&what(), &error))?;
+        self.announce_address(&link, &snapshot.links)?;
         Ok(Outcome::done())
     }
 
-    /// Asks the network.
+    /// Runs duplicate address detection, and fails if another host uses the address.
     async fn nobody_else(&self, link: &Link, request: &Request) -> Result<(), Outcome> {
         let address = self.network.address;
         let members = request.arguments.get("members").map(String::as_str).unwrap_or_default();
         let members: Vec<Mac> = members.split(',').filter_map(Mac::read).collect();
-        let what = || format!("ask on {} who has {address}", link.name);
+        let what = || format!("run duplicate address detection for {address} on {}", link.name);
         match probe::holder(link, address, &members, probe::QUESTIONS)
             .await
             .map_err(|error| failed(&what(), &error))?
         {
             None => Ok(()),
             Some(Holder(mac)) => {
-                let who = mac.map_or_else(|| "a host".to_owned(), |mac| mac.to_string());
+                let who = mac.map_or_else(|| "another host".to_owned(), |mac| mac.to_string());
                 let why = format!(
-                    "{address} is in use by {who} on the network of {}: a duplicate address. \
-                     Take it from that host, or give this resource another one",
+                    "{address} is a duplicate address, in use by {who} on the network of {}; remove it from \
+                     that host, or give this resource another address",
                     link.name
                 );
                 Err(Outcome::failed(Failure::Conflict, why))
@@ -209,37 +207,37 @@ impl Address {
 
     fn offline(&self) -> Result<Outcome, Outcome> {
         self.announcing.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let mut sight = self.look()?;
-        let copies: Vec<Held> = self.copies(&sight).map(|(held, _)| held.clone()).collect();
-        for held in copies {
-            let what = || format!("remove {}", show(&held.network));
-            sight.netlink.remove(&held).map_err(|error| failed(&what(), &error))?;
+        let mut snapshot = self.look()?;
+        let assignments: Vec<Held> = self.copies(&snapshot).map(|(assigned, _)| assigned.clone()).collect();
+        for assigned in assignments {
+            let what = || format!("remove {}", show(&assigned.network));
+            snapshot.netlink.remove(&assigned).map_err(|error| failed(&what(), &error))?;
         }
         Ok(Outcome::done())
     }
 
-    /// Waits until it is not there any more, or of no use.
+    /// Waits until the address is removed or becomes unusable.
     async fn lost(&self) -> io::Result<Outcome> {
-        // Listens first, so that nothing happens between the look and the wait.
-        let notices = Notices::open()?;
+        // Subscribe before reading the state, so that no change is missed.
+        let notifications = Notices::open()?;
         let mut restore = Restore::new();
-        if let Ok(sight) = self.look() {
-            self.copies(&sight).for_each(|(held, _)| restore.listed(held));
+        if let Ok(snapshot) = self.look() {
+            self.copies(&snapshot).for_each(|(assigned, _)| restore.listed(assigned));
         }
         let mut state = self.state();
         while state.is_good() {
-            let Some(all) = notices.next().await? else {
+            let Some(all) = notifications.next().await? else {
                 state = self.state();
                 continue;
             };
             let mut of_interest = false;
-            for said in all {
-                match said {
-                    Message::Address(held) if held.network == self.network => restore.renewed(&held),
-                    Message::AddressGone(held) if held.network.address == self.network.address => {
+            for message in all {
+                match message {
+                    Message::Address(assigned) if assigned.network == self.network => restore.renewed(&assigned),
+                    Message::AddressGone(assigned) if assigned.network.address == self.network.address => {
                         of_interest = true;
-                        if let Some(held) = restore.gone(&held) {
-                            self.put_back(&held);
+                        if let Some(assigned) = restore.gone(&assigned) {
+                            self.put_back(&assigned);
                         }
                     }
                     Message::Link(_) | Message::LinkGone(_) => of_interest = true,
@@ -253,29 +251,29 @@ impl Address {
         Ok(state)
     }
 
-    /// Adds it again, where another program has removed it. Whether that worked, the next look says.
-    fn put_back(&self, held: &Held) {
+    /// Adds the address again after another program removed it. The next state check verifies the result.
+    fn put_back(&self, assigned: &Held) {
         let address = self.network.address;
-        let Ok(mut sight) = self.look() else { return };
-        let Some(link) = sight.links.iter().find(|link| link.index == held.index) else { return };
-        // With its interface, IPv6 addresses go by themselves.
-        if works(link).is_err() || self.copies(&sight).next().is_some() {
+        let Ok(mut snapshot) = self.look() else { return };
+        let Some(link) = snapshot.links.iter().find(|link| link.index == assigned.index) else { return };
+        // The kernel itself removes IPv6 addresses when their interface goes down.
+        if works(link).is_err() || self.copies(&snapshot).next().is_some() {
             return;
         }
-        let has_route = has_own_address(held, &sight.addresses);
+        let has_route = has_own_address(assigned, &snapshot.addresses);
         let interface = link.name.clone();
-        match sight.netlink.add(held, has_route) {
+        match snapshot.netlink.add(assigned, has_route) {
             Ok(()) => {
-                tracing::warn!(%address, %interface, "another program removed the address; it is put back");
+                tracing::warn!(%address, %interface, "restored the address after another program removed it");
             }
-            Err(error) => tracing::warn!(%address, %interface, %error, "the address cannot be put back"),
+            Err(error) => tracing::warn!(%address, %interface, %error, "cannot restore the address"),
         }
     }
 }
 
-/// When the first address of a network goes, the kernel takes the others of that network away too, unless
-/// it is told to let the next one step up: an address that is taken offline must not take others with it.
-/// Where that cannot be set it matters only if ours is the first one.
+/// Enables `promote_secondaries`. Without it, removing the primary address of a subnet also removes the secondary
+/// ones, and taking a virtual IP offline must not remove other addresses. Errors are ignored: the setting matters only
+/// if the virtual IP is the primary address.
 fn keep_the_others(link: &Link) {
     let _ = std::fs::write(format!("/proc/sys/net/ipv4/conf/{}/promote_secondaries", link.name), "1");
 }
@@ -293,7 +291,7 @@ impl Resource for Address {
         Box::pin(async move {
             match request.verb {
                 Verb::Validate => self.validate(),
-                // All that there is to see is cheap to look at.
+                // The full check is cheap enough for all three verbs.
                 Verb::Probe | Verb::LooksAlive | Verb::IsAlive => self.state(),
                 Verb::Online => self.online(&request).await.unwrap_or_else(|outcome| outcome),
                 Verb::Offline | Verb::Terminate => self.offline().unwrap_or_else(|outcome| outcome),
@@ -307,7 +305,7 @@ impl Resource for Address {
             match self.lost().await {
                 Ok(outcome) => outcome,
                 Err(error) => {
-                    tracing::warn!(address = %self.network.address, %error, "the kernel's notices are not heard");
+                    tracing::warn!(address = %self.network.address, %error, "cannot receive netlink notifications");
                     std::future::pending().await
                 }
             }

@@ -1,22 +1,21 @@
-//! `network-name`: a name in DNS that points to the group's address.
+//! `network-name`: a DNS name that points to the group's virtual IP.
 //!
-//! When it comes online, one signed update (RFC 2136, RFC 8945) to the zone's primary server replaces
-//! whatever addresses of that kind the name had, and the server is asked until it says so. One resource is
-//! one address: for IPv4 and IPv6 there are two resources, whose records are in nobody's way.
+//! `online` sends one signed update (RFC 2136, RFC 8945) to the zone's primary server, which replaces all of the name's
+//! addresses of that family, and then queries the server until it returns the new record. A resource manages one
+//! address; IPv4 and IPv6 need two resources, whose records do not conflict.
 //!
-//! * **The record stays when it goes offline**, as in Windows. The node that takes over publishes the same
-//!   address, so there is nothing to correct; and a node that comes too late would take away what another
-//!   has just published: no condition of an update can tell the two apart.
-//! * **So what DNS says does not tell where the group runs**: it says the same to all nodes. Online it is
-//!   where a file says that it was published from here *and* the address is on an interface here. The file
-//!   is for the successor of this monitor; the address is for a node that was away meanwhile.
-//! * **A server that does not answer is not a failed name.** The record is in other servers and in the
-//!   caches of clients; moving the group away would not bring the server back, and would end what still
-//!   serves. A look says that it could not be taken, and that is all. Failed is a name that the server says
-//!   points elsewhere, in an answer that it signed.
+//! * **The record is kept when the resource goes offline**, as in Windows. The next owner publishes the same address,
+//!   so nothing needs correcting. A delayed deletion would also remove the record that another node has just
+//!   published, and no update prerequisite can distinguish the two.
+//! * **DNS therefore does not show where the group runs.** The resource is online on a node if a marker file records
+//!   that the name was published from there *and* the address is on a local interface. The file preserves the state
+//!   across monitor restarts; the address check covers a node that was absent during a failover.
+//! * **An unresponsive server does not fail the resource.** Secondary servers and client caches still have the record,
+//!   and a failover would interrupt the service without bringing the server back. The health check only reports that
+//!   the record could not be verified. The resource fails if a signed response shows that the name points elsewhere.
 //!
-//! Deliberately absent: unsigned updates, GSS-TSIG, and records for the way back (PTR), which lie in
-//! another zone and mostly on another server.
+//! Deliberately unsupported: unsigned updates, GSS-TSIG, and reverse (PTR) records, which are in another zone and
+//! usually on another server.
 
 mod exchange;
 mod key;
@@ -37,18 +36,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long resolvers may keep it. The address moves with the group, so a record is seldom wrong; a minute
-/// is how long clients are sent astray after the address itself was changed, and costs a busy name one
-/// question a minute from each resolver.
+/// The address moves with the group, so the record is rarely wrong. One minute limits how long clients use the old
+/// address after a configuration change, and costs at most one query per minute from each resolver.
 const TTL: Duration = Duration::from_secs(60);
 
-/// Of a deadline, what is kept back for the answer.
+/// Part of the deadline that is reserved for reporting the outcome.
 const RESERVE: Duration = Duration::from_secs(1);
 
-/// A look is not worth more waiting: it fails nothing if no answer comes.
+/// Short, because a health check without a response does not fail the resource anyway.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// From one question whether the server shows it to the next. Most do so at once.
+/// Interval between queries that verify an update. Most servers return the new record immediately.
 const SHOWN_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct NetworkName;
@@ -57,25 +55,25 @@ impl ResourceType for NetworkName {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         use given::{or, parameter, required};
         let parameters = vec![
-            required(parameter("host_name", Kind::Text, "The full name.")),
-            required(parameter("address", Kind::Text, "What it points to; an address of the same group.")),
+            required(parameter("host_name", Kind::Text, "The fully qualified domain name.")),
+            required(parameter("address", Kind::Text, "The address to publish: a virtual IP of the group.")),
             required(parameter(
                 "server",
                 Kind::Text,
-                "The DNS server that takes updates: the zone's primary.",
+                "The zone's primary DNS server, which accepts updates.",
             )),
-            required(parameter("key_file", Kind::Text, "The key for it, as tsig-keygen writes it.")),
-            or("as the server says", parameter("zone", Kind::Text, "The zone that the name is in.")),
-            or("60s", parameter("ttl", Kind::Duration, "How long resolvers may keep it.")),
+            required(parameter("key_file", Kind::Text, "The TSIG key file, in tsig-keygen format.")),
+            or("from the server", parameter("zone", Kind::Text, "The zone that contains the name.")),
+            or("60s", parameter("ttl", Kind::Duration, "How long resolvers may cache the record.")),
         ];
-        let summary = "A name in DNS that points to the group's address.";
+        let summary = "A DNS name that points to the group's virtual IP.";
         let description = given::described("network-name", summary, parameters);
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let name = |parameter: &str, text: &str| -> Result<DnsName, Outcome> {
-            text.parse().map_err(|_| given::wrong(parameter, "is no name as DNS has them"))
+            text.parse().map_err(|_| given::wrong(parameter, "is not a valid DNS name"))
         };
         let host_name = given::needed(instance, "host_name")?;
         let address = given::needed(instance, "address")?.parse();
@@ -84,9 +82,10 @@ impl ResourceType for NetworkName {
         Ok(Arc::new(Published {
             host_name: host_name.to_owned(),
             name: name("host_name", host_name)?,
-            address: address.map_err(|_| given::wrong("address", "is no address, such as \"10.0.0.100\""))?,
+            address: address
+                .map_err(|_| given::wrong("address", "must be an IP address, such as \"10.0.0.100\""))?,
             server: server
-                .map_err(|_| given::wrong("server", "is no address with a port, such as \"10.0.0.53:53\""))?,
+                .map_err(|_| given::wrong("server", "must be an address and port, such as \"10.0.0.53:53\""))?,
             key_file: given::needed(instance, "key_file")?.into(),
             zone: given::text(instance, "zone")?.map(|text| name("zone", text)).transpose()?,
             ttl: Ttl::from_secs(u32::try_from(ttl).map_err(|_| given::wrong("ttl", "is too long"))?),
@@ -103,7 +102,7 @@ struct Published {
     key_file: PathBuf,
     zone: Option<DnsName>,
     ttl: Ttl,
-    /// Is there while it is online from this node.
+    /// Marker file that exists while the resource is online on this node.
     file: PathBuf,
 }
 
@@ -128,7 +127,7 @@ impl Published {
         }
     }
 
-    /// What this node knows by itself.
+    /// Checks the marker file and the local addresses, without querying DNS.
     fn is_here(&self) -> Result<Outcome, Outcome> {
         if !self.file.exists() {
             return Ok(Outcome::not_running());
@@ -144,8 +143,8 @@ impl Published {
 
     fn has_address(&self) -> Result<bool, Outcome> {
         let interfaces = nix::ifaddrs::getifaddrs()
-            .map_err(|error| failed(format!("cannot ask the kernel for its addresses: {error}")))?;
-        Ok(interfaces.filter_map(|one| one.address).any(|found| match self.address {
+            .map_err(|error| failed(format!("cannot list the addresses of this node: {error}")))?;
+        Ok(interfaces.filter_map(|interface| interface.address).any(|found| match self.address {
             IpAddr::V4(address) => found.as_sockaddr_in().is_some_and(|found| found.ip() == address),
             IpAddr::V6(address) => found.as_sockaddr_in6().is_some_and(|found| found.ip() == address),
         }))
@@ -157,17 +156,17 @@ impl Published {
         Ok(Server { address: self.server, key })
     }
 
-    /// What the server says, if it says anything to be believed.
+    /// Checks the DNS record. Without an authenticated response, the resource counts as running.
     async fn is_shown(&self, until: Instant) -> Result<Outcome, Outcome> {
-        let asked = async {
+        let query = async {
             self.shown(&self.server().map_err(|why| why.text)?, until).await.map_err(|why| why.to_string())
         };
-        match asked.await {
+        match query.await {
             Ok(found) if self.is_right(&found) => Ok(Outcome::running()),
             Ok(found) => Err(failed(self.points_elsewhere(&found))),
             Err(why) => {
-                tracing::warn!(name = %self.host_name, %why, "a name in DNS cannot be looked at");
-                Ok(Outcome { text: format!("what DNS says is not known: {why}"), ..Outcome::running() })
+                tracing::warn!(name = %self.host_name, %why, "cannot verify the DNS record");
+                Ok(Outcome { text: format!("cannot verify the DNS record: {why}"), ..Outcome::running() })
             }
         }
     }
@@ -175,7 +174,7 @@ impl Published {
     async fn online(&self, until: Instant) -> Result<Outcome, Outcome> {
         if !self.has_address()? {
             let text = format!(
-                "{} is not on this node; let the name depend on the `ip-address` resource that brings it",
+                "{} is not on this node; make the name depend on the `ip-address` resource that provides it",
                 self.address
             );
             return Err(failed(text));
@@ -183,8 +182,8 @@ impl Published {
         let server = self.server()?;
         let zone = self.find_zone(&server, until).await?;
         let replacement = Replacement { zone: &zone, name: &self.name, address: self.address, ttl: self.ttl };
-        let answer = server.ask(|id| replacement.message(id), until).await.map_err(|why| unanswered(&why))?;
-        let code = answer.header().rcode();
+        let response = server.ask(|id| replacement.message(id), until).await.map_err(|why| unanswered(&why))?;
+        let code = response.header().rcode();
         if code != Rcode::NOERROR {
             return Err(failed(self.refused(code, &zone, &server)));
         }
@@ -195,12 +194,12 @@ impl Published {
             }
             if Instant::now() + SHOWN_INTERVAL >= until {
                 let what = self.points_elsewhere(&found);
-                return Err(failed(format!("{what}, although it took the update for the zone {zone}")));
+                return Err(failed(format!("{what}, although the server accepted the update of zone {zone}")));
             }
             sleep(SHOWN_INTERVAL).await;
         }
-        let made = self.file.parent().map_or(Ok(()), fs::create_dir_all);
-        made.and_then(|()| fs::write(&self.file, format!("{} {}\n", self.host_name, self.address)))
+        let created = self.file.parent().map_or(Ok(()), fs::create_dir_all);
+        created.and_then(|()| fs::write(&self.file, format!("{} {}\n", self.host_name, self.address)))
             .map_err(|error| failed(format!("cannot write {}: {error}", self.file.display())))?;
         Ok(Outcome::done())
     }
@@ -209,28 +208,28 @@ impl Published {
         if let Some(zone) = &self.zone {
             return Ok(zone.clone());
         }
-        let answer = server.ask(|id| message::question(id, &self.name, Rtype::SOA), until);
-        let answer = answer.await.map_err(|why| unanswered(&why))?;
-        message::zone(&answer).ok_or_else(|| {
-            let code = answer.header().rcode();
+        let response = server.ask(|id| message::question(id, &self.name, Rtype::SOA), until);
+        let response = response.await.map_err(|why| unanswered(&why))?;
+        message::zone(&response).ok_or_else(|| {
+            let code = response.header().rcode();
             failed(format!(
-                "{} does not say which zone {} is in ({code}); set `zone`, or let the zone's primary be the `server`",
+                "{} did not return the zone of {} ({code}); set `zone`, or set `server` to the zone's primary",
                 self.server, self.host_name
             ))
         })
     }
 
-    /// The addresses that the server has for the name, or what it is an alias of.
+    /// Queries the addresses of the name. The inner error is the target of a CNAME record.
     async fn shown(
         &self,
         server: &Server,
         until: Instant,
     ) -> Result<Result<Vec<IpAddr>, String>, Unanswered> {
         let rtype = message::rtype(self.address);
-        let answer = server.ask(|id| message::question(id, &self.name, rtype), until).await?;
-        match answer.header().rcode() {
-            Rcode::NOERROR | Rcode::NXDOMAIN => Ok(message::addresses(&answer)),
-            // It was asked in a way that it should understand: what ails it is no word on the name.
+        let response = server.ask(|id| message::question(id, &self.name, rtype), until).await?;
+        match response.header().rcode() {
+            Rcode::NOERROR | Rcode::NXDOMAIN => Ok(message::addresses(&response)),
+            // The query is valid, so the error concerns the server and says nothing about the name.
             code => Err(Unanswered::Refused { server: self.server, code: code.to_string() }),
         }
     }
@@ -248,36 +247,37 @@ impl Published {
             }
             Err(alias) => format!("is an alias of {alias}"),
         };
-        format!("{} says that {} {there}, and not to {} alone", self.server, self.host_name, self.address)
+        format!("{} reports that {} {there} (expected only {})", self.server, self.host_name, self.address)
     }
 
-    /// What an answer to an update means, and what is to be done.
+    /// Explains the response code of a rejected update, and how to fix the cause.
     fn refused(&self, code: Rcode, zone: &DnsName, server: &Server) -> String {
         let (at, name, key) = (self.server, &self.host_name, server.key.name());
         let rtype = message::rtype(self.address);
         match code {
             Rcode::REFUSED => format!(
-                "{at} refuses it (REFUSED): the key `{key}` may not change {name}. In its zone `{zone}`: \
-                 `update-policy {{ grant {key} name {name} {rtype}; }};`, then `rndc reconfig`"
+                "{at} rejected the update (REFUSED) because key `{key}` is not allowed to change {name}; add \
+                 `update-policy {{ grant {key} name {name} {rtype}; }};` to zone `{zone}`, then run \
+                 `rndc reconfig`"
             ),
             Rcode::NOTAUTH => format!(
-                "{at} is not the primary of the zone {zone} (NOTAUTH); `dig @{} -p {} {zone} SOA` names it",
+                "{at} is not the primary of zone {zone} (NOTAUTH); find the primary with `dig @{} -p {} {zone} SOA`",
                 at.ip(),
                 at.port()
             ),
             Rcode::NOTZONE => {
-                format!("{name} is not in the zone {zone} (NOTZONE); leave out `zone` to have it found")
+                format!("{name} is not in zone {zone} (NOTZONE); omit `zone` to detect it automatically")
             }
             Rcode::YXRRSET => format!(
-                "{name} is an alias (CNAME), which cannot have an address beside it; remove that record, or use \
-                 another `host_name`"
+                "{name} is an alias (CNAME) and cannot also have an address record; remove the CNAME record, \
+                 or use another `host_name`"
             ),
             Rcode::SERVFAIL => format!(
-                "{at} could not do it (SERVFAIL): most often it may not write the folder of the zone {zone}; its \
-                 log says why: `journalctl -u named`"
+                "{at} could not apply the update (SERVFAIL), usually because the directory of zone {zone} is \
+                 not writable; check the server log with `journalctl -u named`"
             ),
-            Rcode::NOTIMP => format!("{at} knows no updates (NOTIMP); `server` has to be the zone's primary"),
-            other => format!("{at} answers the update of {name} with {other}; its log says why"),
+            Rcode::NOTIMP => format!("{at} does not support updates (NOTIMP); `server` must be the zone's primary"),
+            other => format!("{at} responded to the update of {name} with {other}; check the server log"),
         }
     }
 }

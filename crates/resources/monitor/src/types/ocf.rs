@@ -1,17 +1,17 @@
-//! `ocf:PROVIDER:AGENT`: resource agents of the Open Cluster Framework, versions 1.0 and 1.1, as they are.
+//! `ocf:PROVIDER:AGENT`: unmodified resource agents of the Open Cluster Framework, versions 1.0 and 1.1.
 //!
-//! An agent is a program that is called with the name of an action and finds everything else in its
-//! environment. Debian's package `resource-agents` alone brings 141 of them.
+//! An agent is a program that takes the name of an action as its argument, and all other input from its environment.
+//! Debian's `resource-agents` package alone contains 141 agents.
 //!
-//! * [`catalogue`]: which there are; [`xml`] and [`metadata`]: what they say of themselves.
-//! * [`questions`]: what they ask that nobody answers here.
-//! * [`environment`] and [`clones`]: what they are told; [`code`]: what their exit codes mean.
-//! * [`agent`]: verbs become actions.
-//! * [`tools`]: agents call `crm_master` and its like to rate themselves; the monitor answers.
+//! * [`catalogue`] lists the installed agents; [`xml`] and [`metadata`] parse their metadata.
+//! * [`questions`] finds their calls of Pacemaker tools that are not supported.
+//! * [`environment`] and [`clones`] build their environment; [`code`] interprets their exit codes.
+//! * [`agent`] maps verbs to actions.
+//! * [`tools`] emulates `crm_master` and the other Pacemaker tools that agents call.
+//! * [`filesystem`] verifies a stop of the `Filesystem` agent, the only agent whose stop is verified.
 //!
-//! * [`filesystem`]: the one agent whose word on a stop is checked.
-//!
-//! Deliberately absent: a shell, and defaults (agents have their own, and only what is given is passed).
+//! Agents are deliberately run without a shell and without parameter defaults: only configured parameters are passed,
+//! and agents apply their own defaults.
 
 mod agent;
 mod catalogue;
@@ -34,46 +34,46 @@ use resource_api::message::TypeStanding;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-/// The agents of a machine.
+/// The family of OCF agents that are installed on a machine.
 pub(crate) struct Ocf(Arc<Shared>);
 
 impl Ocf {
-    /// Where the standard has them.
+    /// Uses the standard OCF directories.
     pub(crate) fn of_this_machine() -> Self {
-        // Not the link in /proc, which agents cannot follow as the user of their service.
+        // Not the link in /proc, which agents cannot follow when they run as their service's user.
         let tools = ::process::installed_program();
         Self::at("/usr/lib/ocf".into(), "/run/resource-agents".into(), tools)
     }
 
-    /// Below this root, which keep their state there, and call this program by the names of the tools.
+    /// Uses the agents below `ocf_root`, with the state directory `state`. The program `tools` emulates Pacemaker's.
     pub(crate) fn at(ocf_root: PathBuf, state: PathBuf, tools: PathBuf) -> Self {
         let catalogue = Catalogue::new(Surroundings { ocf_root, state, tools });
         Self(Arc::new(Shared { catalogue, tools: OnceLock::new() }))
     }
 }
 
-/// What an agent of this name says of itself.
+/// Parses the metadata `text` of the agent `name` into a type description.
 pub(crate) fn described(name: &str, text: &str) -> Result<TypeDescription, String> {
     metadata::Metadata::read(name, text).map(|metadata| metadata.description)
 }
 
 impl Family for Ocf {
     fn find(&self, kind: &TypeName) -> Option<Arc<dyn ResourceType>> {
-        let named = self.0.catalogue.find(kind)?;
-        Some(Arc::new(Agent { named, shared: self.0.clone() }))
+        let agent_file = self.0.catalogue.find(kind)?;
+        Some(Arc::new(Agent { named: agent_file, shared: self.0.clone() }))
     }
 
     fn why_not(&self, kind: &TypeName) -> String {
         let file = kind.as_str().strip_prefix("ocf:").unwrap_or_default().replace(':', "/");
         let path = self.0.catalogue.folder().join(file);
-        let nearest = |known: &catalogue::Named| strsim::osa_distance(known.kind.as_str(), kind.as_str());
+        let distance = |known: &catalogue::Named| strsim::osa_distance(known.kind.as_str(), kind.as_str());
         let known = self.0.catalogue.list();
-        let similar = known.iter().min_by_key(|known| nearest(known)).filter(|known| nearest(known) <= 3);
+        let similar = known.iter().min_by_key(|known| distance(known)).filter(|known| distance(known) <= 3);
         let hint = match similar {
             Some(similar) => format!("did you mean `{}`?", similar.kind),
-            None => "install the package that brings it, such as resource-agents".to_owned(),
+            None => "install the package that provides it, such as resource-agents".to_owned(),
         };
-        format!("there is no agent `{kind}` on this node: {} is no program; {hint}", path.display())
+        format!("there is no agent `{kind}` on this node ({} is not an executable); {hint}", path.display())
     }
 
     fn list(&self) -> Vec<TypeStanding> {

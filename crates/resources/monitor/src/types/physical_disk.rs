@@ -1,23 +1,23 @@
 //! `physical-disk`: a disk, checked and mounted on the node that owns the group.
 //!
-//! * The device is a stable name that is followed each time, or an image file that gets a loop device of
-//!   its own, which goes with the mount (`device.rs`).
-//! * Online: refused if it is in use at another place, as far as this machine knows; its file system is
-//!   recognised (`filesystem.rs`), checked, and mounted (`online.rs`).
-//! * The disk is reserved for this node while it is mounted, where it takes reservations (`reservation.rs`).
-//! * Offline: unmounted. Who still uses it is asked to end, then killed, and named if it is of no use
-//!   (`offline.rs`, `users.rs`).
-//! * Whether it runs is read from the kernel's list of mounts (`mounts.rs`); nothing is remembered. The
-//!   thorough look reads from the disk itself, past every cache.
-//! * It counts as stopped only if nothing on this node uses the device in any other way (`holder.rs`).
-//! * That it was unmounted by hand, or met an error, is noticed at once: the kernel says so (`notices.rs`).
+//! * The device is either a stable name, which is resolved every time, or an image file. An image gets its own loop
+//!   device, which is released on unmount (`device.rs`).
+//! * `online` fails if this machine uses the device elsewhere. Otherwise the file system is detected
+//!   (`filesystem.rs`), checked and mounted (`online.rs`).
+//! * If the disk supports persistent reservations, it is reserved for this node while mounted (`reservation.rs`).
+//! * `offline` unmounts it. Processes that still use it get SIGTERM and then SIGKILL, and are named in the error if the
+//!   unmount still fails (`offline.rs`, `users.rs`).
+//! * The state is read from the kernel's mount table (`mounts.rs`); nothing is cached. `is-alive` also reads from the
+//!   disk, bypassing all caches.
+//! * The resource counts as stopped only if nothing on this node uses the device in any other way (`holder.rs`).
+//! * Kernel notifications show a manual unmount or a file system error immediately (`notifications.rs`).
 //!
-//! A dead disk lets whoever touches it wait for ever. So all that touches it runs beside the monitor's
-//! own thread, one at a time: while one waits, the next look soon says so instead of waiting too.
+//! I/O on a failed disk can block indefinitely. All disk operations therefore run on the blocking pool, one at a time.
+//! While one is blocked, the next health check reports that promptly instead of blocking too.
 //!
-//! Without a reservation it cannot be known whether *another machine* has mounted it. ext4's multi-mount protection
-//! notices it, and is respected; for every other file system the answer of `online` says that it was not known.
-//! No mark of ours is left inside a user's file system.
+//! Without a reservation, a mount on *another machine* cannot be detected, except by ext4's multi-mount protection,
+//! which is respected. For every other file system, the outcome of `online` reports this limitation. No marker is ever
+//! written to the user's file system.
 
 mod check;
 mod device;
@@ -48,12 +48,12 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
 
-/// What on this node uses a disk that is mounted nowhere that could be seen, in a sentence.
+/// Describes any remaining use of a disk on this node, for a disk that appears to be unmounted.
 pub(super) fn holder_of(device: &Path) -> Option<String> {
     let device = Device::find(device).ok()?;
     match holder::find(&device) {
         Ok(holder) => holder.map(|holder| holder.why),
-        Err(error) => Some(format!("cannot find out whether {} is in use: {error}", device.path().display())),
+        Err(error) => Some(format!("cannot determine whether {} is in use: {error}", device.path().display())),
     }
 }
 
@@ -62,31 +62,31 @@ pub(super) struct PhysicalDisk;
 impl ResourceType for PhysicalDisk {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         let text = |name, summary| parameter(name, Kind::Text, summary);
-        let device = text("device", "The block device, best by a name below /dev/disk/by-id.");
-        let mount_point = text("mount_point", "Where it is mounted.");
+        let device = text("device", "The block device, preferably a path in /dev/disk/by-id.");
+        let mount_point = text("mount_point", "The directory on which the disk is mounted.");
         let check = "Whether the file system is checked before it is mounted.";
         let parameters = vec![
             Parameter { unique: true, ..required(device) },
             Parameter { unique: true, ..required(mount_point) },
-            or("what the device says", text("filesystem", "The file system's type.")),
-            or("[]", text("options", "Options of the mount.")),
+            or("detected automatically", text("filesystem", "The file system type.")),
+            or("[]", text("options", "The mount options.")),
             or("true", parameter("check", Kind::Flag, check)),
-            or("auto", text("reservation", "Whether the disk is reserved for its node, where it can be.")),
+            or("auto", text("reservation", "Whether to reserve the disk for its owner, if supported.")),
         ];
-        let summary = "A disk, checked and mounted on the node that owns the group.";
+        let summary = "A disk that is checked and mounted on the node that owns the group.";
         let described = given::described("physical-disk", summary, parameters);
         Box::pin(async move { Ok(described) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let path = |name| match given::needed(instance, name) {
-            Ok(path) if !path.starts_with('/') => Err(given::wrong(name, "is no absolute path")),
+            Ok(path) if !path.starts_with('/') => Err(given::wrong(name, "must be an absolute path")),
             other => other.map(PathBuf::from),
         };
         let check = match instance.parameters.get("check") {
             None => true,
             Some(Value::Flag(check)) => *check,
-            Some(_) => return Err(given::wrong("check", "is neither true nor false")),
+            Some(_) => return Err(given::wrong("check", "must be true or false")),
         };
         let disk = Disk {
             device: path("device")?,
@@ -100,7 +100,7 @@ impl ResourceType for PhysicalDisk {
     }
 }
 
-/// What is configured.
+/// The configuration of a disk resource.
 struct Disk {
     device: PathBuf,
     mount_point: PathBuf,
@@ -110,24 +110,24 @@ struct Disk {
     reservation: Reservation,
 }
 
-/// What is mounted at the mount point.
+/// The state of the mount point.
 enum Sight {
     Nothing,
-    /// Something else.
+    /// Another device is mounted.
     Foreign(Mount),
     Ours(Mount, Device),
-    /// Something, and the device is not there any more: most likely it was.
+    /// A file system is mounted, but the device no longer exists. The mount is most likely of that device.
     Orphan(Mount, String),
 }
 
 impl Disk {
-    /// The mount point as the kernel's list has it.
+    /// Returns the canonical mount point, as it appears in the mount table.
     fn place(&self) -> PathBuf {
         std::fs::canonicalize(&self.mount_point).unwrap_or_else(|_| self.mount_point.clone())
     }
 
     fn look(&self) -> Result<Sight, Outcome> {
-        let mount = mounts::at(&self.place()).map_err(|error| failed("read the list of mounts", error))?;
+        let mount = mounts::at(&self.place()).map_err(|error| failed("read the mount table", error))?;
         Ok(match (mount, Device::find(&self.device)) {
             (None, _) => Sight::Nothing,
             (Some(mount), Ok(device)) if device.is_of(&mount) => Sight::Ours(mount, device),
@@ -136,34 +136,34 @@ impl Disk {
         })
     }
 
-    /// Whether it is mounted; thoroughly: and of use.
+    /// Checks that the disk is mounted and usable. With `thorough`, also reads from the disk.
     fn state(&self, thorough: bool) -> Outcome {
         match self.look() {
             Err(outcome) => outcome,
             Ok(Sight::Nothing) => self.unmounted(String::new()),
             Ok(Sight::Foreign(mount)) => self.unmounted(occupied(&mount)),
             Ok(Sight::Orphan(mount, why)) => {
-                let why = format!("{why}, while {} is mounted", mount.at.display());
+                let why = format!("{why}; {} is still mounted", mount.at.display());
                 Outcome::failed(Failure::Generic, why)
             }
             Ok(Sight::Ours(mount, device)) => self.mounted(&mount, &device, thorough),
         }
     }
 
-    /// It is at its mount point: whether it is still reserved for this node, and of use.
+    /// Checks that a mounted disk is still reserved for this node and usable.
     fn mounted(&self, mount: &Mount, device: &Device, thorough: bool) -> Outcome {
-        // First of all: where another node has taken it, that is why nothing can be written.
-        let standing = match self.reservation.standing(device) {
-            Ok(standing) => standing,
+        // Check the reservation first: if another node has taken it, that is the cause of any write errors.
+        let reservation_state = match self.reservation.standing(device) {
+            Ok(reservation_state) => reservation_state,
             Err(why) => return Outcome::failed(Failure::Generic, why),
         };
         match self.of_use(mount, thorough) {
-            Ok(()) => Outcome { text: standing.text(), ..Outcome::running() },
+            Ok(()) => Outcome { text: reservation_state.text(), ..Outcome::running() },
             Err(why) => Outcome::failed(Failure::Generic, format!("{} {why}", mount.at.display())),
         }
     }
 
-    /// It is not at its mount point: whether nothing uses it any more.
+    /// Checks that a disk that is not at its mount point is not in use in any other way.
     fn unmounted(&self, text: String) -> Outcome {
         match self.holder() {
             Ok(None) => Outcome { text, ..Outcome::not_running() },
@@ -172,38 +172,38 @@ impl Disk {
         }
     }
 
-    /// What uses the device apart from a mount at the mount point.
+    /// Finds any use of the device other than a mount at the mount point.
     fn holder(&self) -> Result<Option<Holder>, Outcome> {
-        // A device that is not there cannot be written to.
+        // A missing device cannot be written to.
         let Ok(device) = Device::find(&self.device) else { return Ok(None) };
         holder::find(&device)
-            .map_err(|error| failed(format!("find out whether {} is in use", device.path().display()), error))
+            .map_err(|error| failed(format!("determine whether {} is in use", device.path().display()), error))
     }
 
-    /// Whether it is what it was mounted for. The error says what is wrong with it.
+    /// Checks that the mount is usable as configured. The error is a phrase that follows the mount point.
     fn of_use(&self, mount: &Mount, thorough: bool) -> Result<(), String> {
         match mount.use_is {
             Use::Stopped => {
-                let why = "met an error, and the kernel lets nobody write to it any more";
-                return Err(format!("{why}; its log (`dmesg`) says which, and a new start has it checked"));
+                let why = "had a file system error, and the kernel has disabled writes";
+                return Err(format!("{why}; see `dmesg` for the error, and restart the resource to check the disk"));
             }
             Use::Reading if !options::is_read_only(&self.options) => {
-                let why = "can only be read: mounted so by hand, or after an error of the disk";
-                return Err(format!("{why}; the kernel's log (`dmesg`) says more"));
+                let why = "is read-only, because of a manual remount or a disk error";
+                return Err(format!("{why}; see the kernel log (`dmesg`)"));
             }
             Use::Reading | Use::Writing => {}
         }
         if thorough {
-            std::fs::metadata(&mount.at).map_err(|error| format!("cannot be looked at: {error}"))?;
+            std::fs::metadata(&mount.at).map_err(|error| format!("cannot be accessed: {error}"))?;
             if mount.source.starts_with("/dev") {
                 let disk = mount.source.display();
-                answers(&mount.source).map_err(|error| format!("is mounted, but {disk} fails: {error}"))?;
+                answers(&mount.source).map_err(|error| format!("is mounted, but reading {disk} failed: {error}"))?;
             }
         }
         Ok(())
     }
 
-    /// Whether it could be brought online here.
+    /// Checks that the disk could be brought online on this node.
     fn validate(&self) -> Outcome {
         match Device::find(&self.device) {
             Ok(_) => Outcome::done(),
@@ -212,42 +212,41 @@ impl Disk {
     }
 }
 
-/// Reads the beginning of the disk itself: what the kernel remembers of it would be read from a dead one
-/// too.
+/// Reads the first block with direct I/O, because a cached read would succeed even on a failed disk.
 fn answers(disk: &Path) -> rustix::io::Result<()> {
-    // No disk of today reads less or more coarsely aligned than this, past the caches.
+    // Satisfies the size and alignment that direct I/O requires on all current disks.
     const BLOCK: usize = 4096;
     let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
     let disk = rustix::fs::open(disk, flags, Mode::empty())?;
-    let mut room = vec![0; 2 * BLOCK];
-    let from = room.as_ptr().align_offset(BLOCK).min(BLOCK);
-    match rustix::io::pread(&disk, &mut room[from..from + BLOCK], 0)? {
+    let mut buffer = vec![0; 2 * BLOCK];
+    let from = buffer.as_ptr().align_offset(BLOCK).min(BLOCK);
+    match rustix::io::pread(&disk, &mut buffer[from..from + BLOCK], 0)? {
         0 => Err(Errno::NODATA),
         _ => Ok(()),
     }
 }
 
 fn occupied(mount: &Mount) -> String {
-    format!("{} is mounted at {}, which is not this resource's", mount.source.display(), mount.at.display())
+    format!("another device, {}, is mounted at {}", mount.source.display(), mount.at.display())
 }
 
 fn failed(what: impl fmt::Display, error: impl fmt::Display) -> Outcome {
     Outcome::failed(Failure::Generic, format!("cannot {what}: {error}"))
 }
 
-/// A look at a disk that answers takes milliseconds. The kernel's word may come in the midst of another
-/// look, and both are to be right; but whoever has not come back within this waits for a dead disk.
+/// A check of a healthy disk takes milliseconds. A check that a kernel notification triggers may overlap with another,
+/// and both must succeed; but an operation that holds the lock for longer than this is blocked on a failed disk.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// A disk, touched by one at a time.
+/// A disk resource, with a lock that serializes operations on the disk.
 struct Looked {
     disk: Arc<Disk>,
     at_work: Arc<Mutex<()>>,
 }
 
 impl Looked {
-    /// Does what may take for ever beside this thread. Whoever follows waits until it has come back, also
-    /// when nobody waits for its answer any more.
+    /// Runs an operation that may block indefinitely on the blocking pool. The lock is held until the operation
+    /// returns, even if the caller has been cancelled.
     async fn beside<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Disk) -> Result<T, Outcome> + Send + 'static,
@@ -255,28 +254,28 @@ impl Looked {
         self.alone(self.at_work.clone().lock_owned().await, work).await
     }
 
-    /// The same for a look, which does not wait for long.
+    /// Like [`Self::run_blocking`], but for a health check, which waits only briefly for the lock.
     async fn look(&self, work: impl FnOnce(&Disk) -> Outcome + Send + 'static) -> Outcome {
-        let Ok(alone) = timeout(PATIENCE, self.at_work.clone().lock_owned()).await else {
+        let Ok(guard) = timeout(PATIENCE, self.at_work.clone().lock_owned()).await else {
             let device = self.disk.device.display();
-            let why = format!("{device} does not answer: what was asked of it earlier has not come back");
+            let why = format!("{device} is not responding: an earlier operation has not completed");
             return Outcome::failed(Failure::Generic, why);
         };
-        self.alone(alone, |disk| Ok(work(disk))).await.unwrap_or_else(|outcome| outcome)
+        self.alone(guard, |disk| Ok(work(disk))).await.unwrap_or_else(|outcome| outcome)
     }
 
     async fn alone<T: Send + 'static>(
         &self,
-        alone: OwnedMutexGuard<()>,
+        guard: OwnedMutexGuard<()>,
         work: impl FnOnce(&Disk) -> Result<T, Outcome> + Send + 'static,
     ) -> Result<T, Outcome> {
         let disk = self.disk.clone();
         let work = tokio::task::spawn_blocking(move || {
             let done = work(&disk);
-            drop(alone);
+            drop(guard);
             done
         });
-        work.await.unwrap_or_else(|error| Err(failed("look after the disk", error)))
+        work.await.unwrap_or_else(|error| Err(failed("run the disk operation", error)))
     }
 }
 
@@ -302,7 +301,7 @@ impl Resource for Looked {
                 Ok(outcome) => outcome,
                 Err(error) => {
                     let device = self.disk.device.display();
-                    tracing::warn!(%device, %error, "the kernel's word of mounts is not heard");
+                    tracing::warn!(%device, %error, "cannot watch the mount table for changes");
                     std::future::pending().await
                 }
             }

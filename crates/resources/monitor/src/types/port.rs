@@ -1,4 +1,4 @@
-//! Checks that the address of a server is on this node and free, or finds the process that has it.
+//! Checks that a server's listen address is local and free, or identifies the process that uses it.
 
 use resource_api::{Failure, Outcome};
 use std::collections::BTreeSet;
@@ -6,31 +6,33 @@ use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
-/// Whether it can be listened at, or is by one of these processes. Servers try for seconds, and then
-/// say so among much else.
-pub(super) fn is_free(address: SocketAddr, own: &[i32]) -> Result<(), Outcome> {
+/// Checks that `address` can be bound, or is bound by one of `own_pids`. Servers would retry for seconds and then
+/// report the conflict among much other output.
+pub(super) fn is_free(address: SocketAddr, own_pids: &[i32]) -> Result<(), Outcome> {
     let port = address.port();
     let text = match TcpListener::bind(address).map_err(|error| (error.kind(), error)) {
         Ok(_) => return Ok(()),
         Err((io::ErrorKind::AddrInUse, _)) => {
             let holders = holders(address);
-            if holders.iter().any(|(pid, _)| own.contains(pid)) {
+            if holders.iter().any(|(pid, _)| own_pids.contains(pid)) {
                 return Ok(());
             }
             let named: Vec<_> = holders.iter().map(|(pid, name)| format!("{name} (process {pid})")).collect();
             let who = if named.is_empty() { "another program".to_owned() } else { named.join(", ") };
-            format!("{who} listens at {address} already; `ss -ltnp 'sport = :{port}'` shows it: end it first")
+            format!(
+                "{who} is already listening on {address}; find it with `ss -ltnp 'sport = :{port}'` and stop it"
+            )
         }
         Err((io::ErrorKind::AddrNotAvailable, _)) => format!(
-            "{} is not on this node; depend on the `ip-address` resource that brings it",
+            "{} is not on this node; add a dependency on the `ip-address` resource that provides it",
             address.ip()
         ),
-        Err((_, error)) => format!("cannot listen at {address}: {error}"),
+        Err((_, error)) => format!("cannot listen on {address}: {error}"),
     };
     Err(Outcome::failed(Failure::Generic, text))
 }
 
-/// The processes that keep it from being listened at, by number and name: those to be seen.
+/// Returns the PIDs and names of the visible processes whose listening sockets conflict with `address`.
 fn holders(address: SocketAddr) -> Vec<(i32, String)> {
     let sockets: BTreeSet<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
@@ -52,28 +54,28 @@ fn holders(address: SocketAddr) -> Vec<(i32, String)> {
     .collect()
 }
 
-/// Whether nobody can listen at one while somebody does at the other.
-fn is_in_the_way(there: SocketAddr, wanted: SocketAddr) -> bool {
-    let every = there.ip().is_unspecified() || wanted.ip().is_unspecified();
-    // "Every address" of IPv6 may stand for those of IPv4 too; the list does not say.
-    let same_family = there.is_ipv4() == wanted.is_ipv4() || there.is_ipv6() && there.ip().is_unspecified();
-    there.port() == wanted.port() && (there.ip() == wanted.ip() || every && same_family)
+/// Whether a listener on `existing` prevents binding `wanted`.
+fn is_in_the_way(existing: SocketAddr, wanted: SocketAddr) -> bool {
+    let has_wildcard = existing.ip().is_unspecified() || wanted.ip().is_unspecified();
+    // The IPv6 wildcard address may also cover IPv4; the kernel's table does not show whether it does.
+    let same_family = existing.is_ipv4() == wanted.is_ipv4() || existing.is_ipv6() && existing.ip().is_unspecified();
+    existing.port() == wanted.port() && (existing.ip() == wanted.ip() || has_wildcard && same_family)
 }
 
-/// The sockets of the kernel's list that are listened at, with their inodes.
+/// Parses `/proc/net/tcp` or `tcp6`, and returns the listening sockets with their inodes.
 fn listening(list: &str) -> Vec<(SocketAddr, u64)> {
     let line = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (address, port) = fields.get(1)?.split_once(':')?;
         let port = u16::from_str_radix(port, 16).ok()?;
         (*fields.get(3)? == "0A").then_some(())?;
-        // A socket of IPv6 may serve an address of IPv4 in disguise.
+        // An IPv6 socket may be bound to an IPv4-mapped address.
         Some((SocketAddr::new(ip(address)?.to_canonical(), port), fields.get(9)?.parse().ok()?))
     };
     list.lines().filter_map(line).collect()
 }
 
-/// Words of the machine's byte order, in hexadecimal.
+/// Parses an address that is written as hexadecimal 32-bit words in native byte order.
 fn ip(hex: &str) -> Option<IpAddr> {
     let word = |at: usize| Some(u32::from_str_radix(hex.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
     match hex.len() {
@@ -100,11 +102,11 @@ mod tests {
             let Ok(listener) = TcpListener::bind(address) else { continue };
             let address = listener.local_addr().unwrap();
             assert!(holders(address).iter().any(|(pid, _)| *pid == own), "{address}");
-            assert!(is_free(address, &[own]).is_ok(), "its own is not in its way");
+            assert!(is_free(address, &[own]).is_ok(), "the resource's own listener is not a conflict");
             let why = is_free(address, &[]).unwrap_err().text;
-            assert!(why.contains(&format!("(process {own}) listens at {address}")), "{why}");
+            assert!(why.contains(&format!("(process {own}) is already listening on {address}")), "{why}");
             drop(listener);
-            // Somebody else on this machine may have taken it by now.
+            // Another process may have bound the port by now.
             assert!(!holders(address).iter().any(|(pid, _)| *pid == own), "{address}");
         }
     }
@@ -112,7 +114,7 @@ mod tests {
     #[test]
     fn every_address_is_in_the_way_of_each() {
         let check =
-            |there: &str, wanted: &str| is_in_the_way(there.parse().unwrap(), wanted.parse().unwrap());
+            |existing: &str, wanted: &str| is_in_the_way(existing.parse().unwrap(), wanted.parse().unwrap());
         assert!(check("10.0.0.1:80", "10.0.0.1:80") && check("0.0.0.0:80", "10.0.0.1:80"));
         assert!(check("10.0.0.1:80", "0.0.0.0:80") && check("[::]:80", "10.0.0.1:80"));
         assert!(!check("10.0.0.1:80", "10.0.0.1:81") && !check("10.0.0.1:80", "10.0.0.2:80"));

@@ -1,9 +1,9 @@
 //! `process`: a program that runs in the foreground, in a cgroup of its own.
 //!
-//! No shell reads its command. It gets the environment that is given and what every program expects
-//! (`PATH`, `HOME`, `USER`, `LOGNAME`), and nothing of the daemon's. What it prints is in a file below
-//! the monitor's folder `log`, and the end of that in the events. `online` is done when it was executed
-//! and did not end at once: whether it is of use to clients is a question for a `health-check`.
+//! The command is not run through a shell. Its environment consists of the configured variables and the standard ones
+//! (`PATH`, `HOME`, `USER`, `LOGNAME`); nothing is inherited from the daemon. Its output goes to a file in the
+//! monitor's `log` directory, whose tail is included in events. `online` succeeds if the program was executed and did
+//! not exit immediately. Use a `health-check` resource to verify that it serves clients.
 
 pub(super) mod access;
 mod hold;
@@ -24,12 +24,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where programs look for programs, unless they are told otherwise. Debian's for root.
+/// The default `PATH`, which is Debian's for root.
 pub(super) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The type.
+/// The `process` resource type.
 #[derive(Default)]
 pub(super) struct Process {
     children: Children,
@@ -39,26 +39,26 @@ impl ResourceType for Process {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         use given::{or, parameter, required};
         let parameters = vec![
-            required(parameter("command", Kind::Text, "The program and its arguments; no shell reads them.")),
-            or("root", parameter("user", Kind::Text, "Who it runs as.")),
-            or("/", parameter("working_directory", Kind::Text, "Where it runs.")),
-            or("[]", parameter("environment", Kind::Text, "Variables, each as NAME=value.")),
-            or("30s", parameter("stop_timeout", Kind::Duration, "From the request to stop to the kill.")),
+            required(parameter("command", Kind::Text, "The program and its arguments, run without a shell.")),
+            or("root", parameter("user", Kind::Text, "The user that the program runs as.")),
+            or("/", parameter("working_directory", Kind::Text, "The working directory of the program.")),
+            or("[]", parameter("environment", Kind::Text, "Environment variables, each as NAME=value.")),
+            or("30s", parameter("stop_timeout", Kind::Duration, "The time between SIGTERM and SIGKILL.")),
         ];
-        let summary = "A program that runs in the foreground, in a cgroup of its own.";
+        let summary = "A program that runs in the foreground, in its own cgroup.";
         let description = given::described("process", summary, parameters);
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
-        let wish = Wish::from_instance(instance)?;
+        let spec = Wish::from_instance(instance)?;
         let stop_timeout = given::duration(instance, "stop_timeout", STOP_TIMEOUT)?;
         let program = Program::new(&instance.id, "process", context, &self.children, stop_timeout);
-        Ok(Arc::new(Running { wish, program }))
+        Ok(Arc::new(Running { wish: spec, program }))
     }
 }
 
-/// What is to be run.
+/// The command, environment and user of a `process` resource.
 struct Wish {
     program: PathBuf,
     args: Vec<String>,
@@ -74,11 +74,11 @@ impl Wish {
         };
         let absolute = |name: &str, path: &str| match Path::new(path).is_absolute() {
             true => Ok(PathBuf::from(path)),
-            false => Err(given::wrong(name, &format!("needs an absolute path, not `{path}`"))),
+            false => Err(given::wrong(name, &format!("requires an absolute path, not `{path}`"))),
         };
         let variable = |text: &String| match text.split_once('=') {
             Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-            _ => Err(given::wrong("environment", &format!("has `{text}`, which is not NAME=value"))),
+            _ => Err(given::wrong("environment", &format!("contains `{text}`, which is not NAME=value"))),
         };
         Ok(Self {
             program: absolute("command", program)?,
@@ -95,60 +95,60 @@ impl Wish {
         })
     }
 
-    /// As a program to be run on this node.
+    /// Checks the paths and the user on this node, and builds the job.
     async fn job(&self) -> Result<Job, Outcome> {
         if !may("-e", &self.program, Asking::Root).await? {
             let text = format!("`{}` is not installed on this node", self.program.display());
             return Err(Outcome::failed(Failure::NotInstalled, text));
         }
         if !may("-d", &self.folder, Asking::Root).await? {
-            let text = format!("`working_directory`: {} is no folder on this node", self.folder.display());
+            let text = format!("`working_directory`: {} is not a directory on this node", self.folder.display());
             return Err(Outcome::failed(Failure::Arguments, text));
         }
         let mut job = Job { folder: Some(self.folder.clone()), ..Job::new(&self.program) };
         job.args = self.args.iter().map(Into::into).collect();
         job = job.env("PATH", SEARCH_PATH);
-        // Without a user it is run as this monitor, which is root unless somebody tries things out.
+        // Without `user`, the program runs as the monitor's user, which is root except in test setups.
         if let Some(name) = &self.user {
             let account = user::account(name).await?;
             let own = rustix::process::geteuid().as_raw();
             job = job.env("HOME", account.home).env("USER", &account.name).env("LOGNAME", &account.name);
             job.user = (account.ids.uid != own).then_some(account.ids);
         }
-        // What is given comes last, and so it holds.
+        // The configured variables come last, so they take precedence.
         Ok(self.environment.iter().fold(job, |job, (name, value)| job.env(name, value)))
     }
 }
 
-/// What stands in the way of its start; asked when the kernel has refused it, and before anything is
-/// started if somebody wants to know.
+/// Checks that the job's user can enter its working directory and execute its program. Used by `validate`, and to
+/// explain a start that failed with a permission error.
 async fn refused(job: &Job) -> Result<(), Outcome> {
     let (uid, gid) = job.user.as_ref().map_or((0, 0), |user| (user.uid, user.gid));
     let (uid, gid) = (uid.to_string(), gid.to_string());
-    let asking = if job.user.is_some() { Asking::Alone(&uid, &gid) } else { Asking::Root };
-    let no = |what: String| Err(Outcome::failed(Failure::Permission, what));
+    let access_user = if job.user.is_some() { Asking::Alone(&uid, &gid) } else { Asking::Root };
+    let denied = |what: String| Err(Outcome::failed(Failure::Permission, what));
     let name =
         job.environment.iter().find(|(name, _)| name == "USER").map(|(_, name)| name.to_string_lossy());
     let name = name.unwrap_or("root".into());
-    let way = |at: &Path, to: &Path| match at == to {
-        true => format!("user `{name}` may not enter {}", at.display()),
-        false => format!("user `{name}` may not enter {} on the way to {}", at.display(), to.display()),
+    let cannot_enter = |at: &Path, to: &Path| match at == to {
+        true => format!("user `{name}` cannot enter {}", at.display()),
+        false => format!("user `{name}` cannot enter {}, a parent directory of {}", at.display(), to.display()),
     };
-    if let Some(folder) = job.folder.as_deref()
-        && let Some(at) = closed(folder, asking).await?
+    if let Some(dir) = job.folder.as_deref()
+        && let Some(at) = closed(dir, access_user).await?
     {
-        return no(format!("`working_directory`: {}", way(at, folder)));
+        return denied(format!("`working_directory`: {}", cannot_enter(at, dir)));
     }
     let program = job.program.display();
     if !may("-f", &job.program, Asking::Root).await? {
-        return no(format!("{program} is no file, so it cannot be run"));
+        return denied(format!("{program} is not a regular file and cannot be executed"));
     }
-    if may("-x", &job.program, asking).await? {
+    if may("-x", &job.program, access_user).await? {
         return Ok(());
     }
-    match closed(job.program.parent().unwrap_or(Path::new("/")), asking).await? {
-        Some(at) => no(way(at, &job.program)),
-        None => no(format!("user `{name}` may not execute {program}: `chmod a+x {program}` lets everybody")),
+    match closed(job.program.parent().unwrap_or(Path::new("/")), access_user).await? {
+        Some(at) => denied(cannot_enter(at, &job.program)),
+        None => denied(format!("user `{name}` cannot execute {program}; allow it with `chmod a+x {program}`")),
     }
 }
 

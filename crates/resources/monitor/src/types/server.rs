@@ -1,7 +1,7 @@
-//! A server program at an address: what types that run one have in common.
+//! Shared logic for the resource types that run a server on a listen address.
 //!
-//! It comes online when it answers, is ended if it does not, and is told apart from another program that
-//! has its address already (`port.rs`). What to run, and what an answer is, its type says.
+//! A server is online when it responds, and is killed if it does not. Another program that already uses the address is
+//! detected beforehand (`port.rs`). The resource type supplies the job to run and the health check.
 
 use super::port;
 use super::process::Program;
@@ -13,13 +13,13 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Of the deadline of `online`, what is kept back to end what does not answer, and to say why.
+/// Part of the `online` deadline that is reserved for killing an unresponsive server and reporting the failure.
 const RESERVE: Duration = Duration::from_secs(1);
 
-/// One try to get an answer, as while it comes online. The next follows at once.
+/// Timeout of one health check attempt while the server starts or reloads.
 pub(super) const TRY: Duration = Duration::from_secs(1);
 
-/// From one try to the next, of a server that refuses.
+/// Delay between health check attempts.
 pub(super) const TRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A program that serves at an address.
@@ -29,7 +29,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Starts it, if it does not run, and waits until it answers.
+    /// Starts the server unless it is running, and waits until `check` succeeds.
     pub(super) async fn online<J, C>(
         &self,
         deadline: Duration,
@@ -41,17 +41,17 @@ impl Server {
         C: Future<Output = Result<(), String>>,
     {
         let until = Instant::now() + deadline.saturating_sub(RESERVE.min(deadline / 2));
-        let mut unfinished = None;
+        let mut kill_guard = None;
         if !self.program.look().is_good() {
-            // Workers of an earlier life would hold the port.
+            // Workers from a previous run would hold the port.
             let ended = self.program.kill().await;
             if !ended.is_good() {
                 return Err(ended);
             }
-            // Before its configuration is tested: some test that too, and say it in words of their own.
+            // Check the port before the configuration test, because some servers test it too, with their own message.
             port::is_free(self.listen, &[])?;
             let job = job().await?;
-            unfinished = Some(self.program.killed_if_dropped());
+            kill_guard = Some(self.program.killed_if_dropped());
             let started = self.program.start(job).await;
             if !started.is_good() {
                 return Err(started);
@@ -60,53 +60,53 @@ impl Server {
         loop {
             let why = match timeout(TRY, check()).await {
                 Ok(Ok(())) => {
-                    if let Some(started) = unfinished {
+                    if let Some(started) = kill_guard {
                         started.finished();
                     }
                     return Ok(());
                 }
                 Ok(Err(why)) => why,
-                Err(_) => format!("no answer within {} ms", TRY.as_millis()),
+                Err(_) => format!("no response within {}", model::HumanDuration(TRY)),
             };
-            let look = self.program.look();
-            if look.is_good() && Instant::now() < until {
+            let state = self.program.look();
+            if state.is_good() && Instant::now() < until {
                 sleep(TRY_INTERVAL).await;
                 continue;
             }
-            // What does not serve must not keep the port.
+            // A server that does not work must not keep the port.
             let output = self.program.log_end();
             let ended = self.program.kill().await;
-            let text = if look.is_good() { why } else { look.text };
+            let text = if state.is_good() { why } else { state.text };
             return Err(if ended.is_good() { failed(text).with_output(&output) } else { ended });
         }
     }
 
-    /// The cheap look: its process, and whether somebody accepts connections.
+    /// The quick health check: the process is running and the port accepts connections.
     pub(super) async fn looks_alive(&self) -> Outcome {
         match self.program.look() {
-            runs if runs.is_good() => match TcpStream::connect(self.reachable()).await {
-                Ok(_) => runs,
+            running if running.is_good() => match TcpStream::connect(self.reachable()).await {
+                Ok(_) => running,
                 Err(error) => failed(format!("cannot connect to {}: {error}", self.listen)),
             },
             other => other,
         }
     }
 
-    /// The thorough look: its process, and its answer.
-    pub(super) async fn is_alive(&self, answer: impl Future<Output = Result<(), String>>) -> Outcome {
+    /// The thorough health check: the process is running and `check` succeeds.
+    pub(super) async fn is_alive(&self, check: impl Future<Output = Result<(), String>>) -> Outcome {
         match self.program.look() {
-            runs if runs.is_good() => answer.await.map_or_else(failed, |()| runs),
+            running if running.is_good() => check.await.map_or_else(failed, |()| running),
             other => other,
         }
     }
 
-    /// Where it is reached from this node.
+    /// Returns the address at which this node can connect to the server.
     pub(super) fn reachable(&self) -> SocketAddr {
         reachable(self.listen)
     }
 }
 
-/// Where a server is reached from its own node: "every address" is none to connect to.
+/// Returns the address for local connections to a server. A wildcard address is replaced with the loopback address.
 pub(super) fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

@@ -1,16 +1,17 @@
-//! `systemd:UNIT`: units of this node's systemd, over D-Bus and without running `systemctl`.
+//! `systemd:UNIT`: systemd units on this node, controlled over D-Bus without running `systemctl`.
 //!
-//! * [`mod@unit`]: what a unit is called, and what its state means for a cluster.
-//! * [`bus`]: systemd's own socket, which is there without any message bus, and its signals.
-//! * [`service`]: verbs become jobs, and a job is awaited to its end.
+//! * [`mod@unit`] validates unit names and maps unit states to resource states.
+//! * [`bus`] is the client for systemd's private socket, which works without a message bus.
+//! * [`service`] turns verbs into jobs and waits for their completion.
 //!
-//! Only the cluster starts a unit that it runs: [`permission`] sees to that. A unit that a socket starts is told by
-//! `validate`, and is not refused: the socket would be of no use where the unit may not run. A unit with `Restart=` is brought back by systemd itself; that it had to be is a failure of
-//! the resource all the same, and `activating (auto-restart)` is not running.
+//! [`permission`] ensures that only the cluster can start a unit that it manages. `validate` reports a socket-activated
+//! unit but does not reject it: the socket has no effect on a node where the unit may not run. systemd itself restarts
+//! a unit with `Restart=`, but that still counts as a resource failure, and `activating (auto-restart)` counts as not
+//! running.
 //!
-//! Deliberately absent: a drop-in that orders units before the daemon at shutdown, as Pacemaker writes
-//! one: who wants the order writes `Before=steadfast.service` into the unit. And processes that a unit leaves
-//! behind by its own wish (`KillMode=process`) are left.
+//! Unlike Pacemaker, this module deliberately writes no drop-in that orders units before the daemon at shutdown; add
+//! `Before=steadfast.service` to the unit for that. Processes that a unit is configured to leave behind
+//! (`KillMode=process`) are not killed.
 
 mod bus;
 mod permission;
@@ -29,10 +30,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Of two thousand names a list is still read; a machine with all of Debian's has fewer.
+/// Maximum number of units to list. A machine with all of Debian's services has fewer.
 const LIST_MAX: usize = 2_000;
 
-/// Where unit files are, as systemd.unit(5) has it.
+/// The unit file directories, according to systemd.unit(5).
 const FOLDERS: [&str; 5] = [
     "/etc/systemd/system",
     "/run/systemd/system",
@@ -41,10 +42,10 @@ const FOLDERS: [&str; 5] = [
     "/usr/lib/systemd/system",
 ];
 
-/// The units of a machine.
+/// The family of systemd units on a machine.
 pub(super) struct Systemd {
     bus: Arc<Bus>,
-    /// Is there while systemd is process 1: sd_booted(3).
+    /// A directory that exists if systemd is PID 1; see sd_booted(3).
     booted: PathBuf,
 }
 
@@ -63,16 +64,16 @@ impl Family for Systemd {
     fn why_not(&self, kind: &TypeName) -> String {
         match unit::name(kind.as_str().strip_prefix("systemd:").unwrap_or_default()) {
             Err(why) => format!("`{kind}`: {why}"),
-            Ok(_) => format!("systemd is not running on this node (no {})", self.booted.display()),
+            Ok(_) => format!("systemd is not running on this node ({} does not exist)", self.booted.display()),
         }
     }
 
-    /// Services that have a file. Templates are none: they need a name of an instance.
+    /// Lists the services that have a unit file. Templates are omitted, because they need an instance name.
     fn list(&self) -> Vec<TypeStanding> {
         if !self.booted.is_dir() {
             return Vec::new();
         }
-        let entries = |folder| std::fs::read_dir(Path::new(folder)).into_iter().flatten().flatten();
+        let entries = |dir| std::fs::read_dir(Path::new(dir)).into_iter().flatten().flatten();
         let names = FOLDERS.into_iter().flat_map(entries).filter_map(|entry| {
             let name = entry.file_name().into_string().ok()?;
             let plain = name.ends_with(".service") && !name.contains("@.");
@@ -83,7 +84,7 @@ impl Family for Systemd {
     }
 }
 
-/// A unit as a type.
+/// The resource type of one unit.
 struct Unit {
     named: String,
     bus: Arc<Bus>,
@@ -92,13 +93,13 @@ struct Unit {
 impl ResourceType for Unit {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         let description =
-            given::described(&format!("systemd:{}", self.named), "A unit of systemd.", Vec::new());
+            given::described(&format!("systemd:{}", self.named), "A systemd unit.", Vec::new());
         Box::pin(async move { Ok(description) })
     }
 
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         if let Some(name) = instance.parameters.keys().next() {
-            let why = format!("`{name}`: a unit has no parameters; what it does is in its file");
+            let why = format!("`{name}` is not allowed: a unit has no parameters; configure it in its unit file");
             return Err(Outcome::failed(Failure::NotConfigured, why));
         }
         let permission =
@@ -118,10 +119,10 @@ mod tests {
         let kind = |name: &str| name.parse::<TypeName>().unwrap();
         assert!(systemd.find(&kind("systemd:nginx")).is_none());
         let why = systemd.why_not(&kind("systemd:nginx"));
-        assert_eq!(why, "systemd is not running on this node (no /nonexistent/systemd)");
-        // A name that no systemd could have is told as that.
+        assert_eq!(why, "systemd is not running on this node (/nonexistent/systemd does not exist)");
+        // An invalid unit name is reported as such.
         let why = systemd.why_not(&kind("systemd:x.slice"));
-        assert!(why.contains("a cluster cannot run a slice; it can: service"), "{why}");
+        assert!(why.contains("slice units are not supported; use one of service"), "{why}");
         assert_eq!(systemd.list(), []);
     }
 }

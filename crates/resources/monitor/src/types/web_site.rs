@@ -1,15 +1,15 @@
-//! `web-site`: a folder served over HTTP by an nginx of its own.
+//! `web-site`: a directory served over HTTP by a dedicated nginx.
 //!
-//! The configuration is generated, tested by nginx itself and used by nobody else; the machine's own
-//! nginx, if it has one, is not touched. nginx runs in the foreground as a `process` does, so all that is
-//! said there holds here: it outlives the monitor, is found again, ended whole, and its end is noticed at
-//! once. `online` is done when the health path is answered with a status below 400.
+//! The configuration is generated, tested with `nginx -t` and used only for this site. Any other nginx on the machine
+//! is not affected. nginx runs in the foreground like a `process` resource and has the same guarantees: it outlives the
+//! monitor, is adopted by the next one, is stopped with all its children, and its exit is detected immediately.
+//! `online` succeeds when the health path returns the expected response, by default any status below 400.
 //!
-//! The workers run as `www-data`, or what else web servers run as here; the folder must be readable to it
-//! (`folder.rs`). Changed parameters are taken up while it serves (`reload.rs`).
+//! The workers run as `www-data` or the distribution's equivalent, who must be able to read the directory
+//! (`root_dir.rs`). Changed parameters are applied without a restart (`reload.rs`).
 //!
-//! Deliberately absent: TLS, several names, anything but files. Whoever needs that writes a configuration
-//! of their own, and runs nginx as a `process` or by its agent.
+//! Deliberately unsupported: TLS, multiple server names and dynamic content. For those, write an nginx configuration
+//! and run nginx as a `process` resource or with its OCF agent.
 
 mod config;
 mod folder;
@@ -29,21 +29,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// nginx ends within milliseconds of being told so; connections that are open are closed.
+/// nginx exits within milliseconds of SIGTERM, and closes open connections.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// nginx tests a small file within milliseconds; names of hosts, which could take long, are not in it.
+/// nginx tests a small configuration within milliseconds. It contains no host names, whose resolution could be slow.
 const TEST_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Where distributions put it.
+/// The paths at which distributions install nginx.
 const PROGRAMS: [&str; 3] = ["/usr/sbin/nginx", "/usr/bin/nginx", "/usr/local/sbin/nginx"];
 
 const MIME_TYPES: &str = "/etc/nginx/mime.types";
 
-/// Who web servers run as: Debian and SUSE's word, Red Hat's, and everybody's.
+/// Candidate users for the workers: that of Debian and SUSE, that of Red Hat, and a universal fallback.
 const USERS: [&str; 3] = ["www-data", "nginx", "nobody"];
 
-/// The type.
+/// The `web-site` resource type.
 #[derive(Default)]
 pub(super) struct WebSite {
     children: Children,
@@ -57,16 +57,16 @@ impl ResourceType for WebSite {
     fn describe(&self) -> Future<Result<TypeDescription, String>> {
         use given::{or, parameter, required};
         let parameters = vec![
-            required(parameter("root", Kind::Text, "The folder.")),
-            required(parameter("listen", Kind::Text, "Where it is served.")),
-            or("every name", parameter("server_name", Kind::Text, "The host name that it answers to.")),
-            or("/", parameter("health_path", Kind::Text, "What is fetched to see that it works.")),
-            or("below 400", parameter("health_status", Kind::Number, "The status of a good answer.")),
-            parameter("health_text", Kind::Text, "What a good answer has in it."),
+            required(parameter("root", Kind::Text, "The directory to serve.")),
+            required(parameter("listen", Kind::Text, "The address and port to listen on.")),
+            or("any name", parameter("server_name", Kind::Text, "The host name of the site.")),
+            or("/", parameter("health_path", Kind::Text, "The path that the health check requests.")),
+            or("below 400", parameter("health_status", Kind::Number, "The expected HTTP status code.")),
+            parameter("health_text", Kind::Text, "Text that the response body must contain."),
         ];
-        // All of them are in nginx's configuration, which it takes up anew, or in the looks alone.
-        let parameters = parameters.into_iter().map(|one| Parameter { reloadable: true, ..one }).collect();
-        let mut description = given::described("web-site", "A folder served over HTTP.", parameters);
+        // Every parameter is used either in the nginx configuration, which can be reloaded, or only in health checks.
+        let parameters = parameters.into_iter().map(|entry| Parameter { reloadable: true, ..entry }).collect();
+        let mut description = given::described("web-site", "A directory served over HTTP.", parameters);
         description.verbs.insert(Verb::Reload, None);
         Box::pin(async move { Ok(description) })
     }
@@ -74,10 +74,10 @@ impl ResourceType for WebSite {
     fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
         let listen: SocketAddr = given::needed(instance, "listen")?
             .parse()
-            .map_err(|_| given::wrong("listen", "is no address with a port, such as \"10.0.0.100:80\""))?;
+            .map_err(|_| given::wrong("listen", "must be an address and port, such as \"10.0.0.100:80\""))?;
         let server_name = given::text(instance, "server_name")?.map(str::to_owned);
         if server_name.as_ref().is_some_and(|name| name.contains(|c: char| c.is_whitespace() || c == '/')) {
-            return Err(given::wrong("server_name", "is no host name, such as \"shop.example.org\""));
+            return Err(given::wrong("server_name", "must be a host name, such as \"shop.example.org\""));
         }
         let path = given::text(instance, "health_path")?.unwrap_or("/");
         let health = Url::from_parts(reachable(listen), server_name.as_deref(), path)
@@ -106,7 +106,7 @@ struct Served {
     server_name: Option<String>,
     health: Url,
     expected: Expected,
-    /// For the configuration and nginx's own files.
+    /// Directory for the configuration and nginx's runtime files.
     folder: PathBuf,
     server: Server,
 }
@@ -132,7 +132,7 @@ impl Served {
         }
     }
 
-    /// Whether this node can serve it: the program that does.
+    /// Checks that this node can serve the site. Returns the nginx executable.
     async fn fits(&self) -> Result<PathBuf, Outcome> {
         let nginx = nginx()?;
         let user = workers();
@@ -141,12 +141,12 @@ impl Served {
         Ok(nginx)
     }
 
-    /// The configuration that it is served with.
+    /// Returns the path of the active configuration file.
     fn config(&self) -> PathBuf {
         self.folder.join("nginx.conf")
     }
 
-    /// What is to be run, once it is written down and tested.
+    /// Writes and tests the configuration, and returns the job that runs nginx.
     async fn prepare(&self) -> Result<Job, Outcome> {
         let nginx = self.fits().await?;
         let config = self.config();
@@ -154,13 +154,13 @@ impl Served {
         Ok(job_with_config(&nginx, &about(&nginx).await?, &config))
     }
 
-    /// Writes the configuration to this file and has it tested.
+    /// Writes the configuration to `file` and tests it with `nginx -t`.
     async fn configure(&self, nginx: &Path, file: &Path) -> Result<(), Outcome> {
-        // Which parts it has: what is not built in must not be configured.
-        let about = about(nginx).await?;
+        // Modules that are not compiled in must not be configured.
+        let build_info = about(nginx).await?;
         let parts: Vec<&str> = TEMPORARY
             .into_iter()
-            .filter(|part| !about.contains(&format!("--without-http_{part}_module")))
+            .filter(|part| !build_info.contains(&format!("--without-http_{part}_module")))
             .collect();
         let user = workers();
         let config = Site {
@@ -176,13 +176,13 @@ impl Served {
         fs::create_dir_all(&self.folder)
             .and_then(|()| fs::write(file, config))
             .map_err(|error| failed(format!("cannot write {}: {error}", file.display())))?;
-        let test = job_with_config(nginx, &about, file).arg("-t").arg("-q");
+        let test = job_with_config(nginx, &build_info, file).arg("-t").arg("-q");
         let tested = run(&test, TEST_DEADLINE).await.map_err(|error| failed(error.to_string()))?;
         match tested.how {
             RunEnd::Exited(0) => Ok(()),
             _ => {
                 let text =
-                    format!("nginx refuses its configuration; `nginx -t -c {}` says why", file.display());
+                    format!("nginx rejected its configuration; run `nginx -t -c {}` for details", file.display());
                 Err(failed(text).with_output(&tested.output))
             }
         }
@@ -199,12 +199,12 @@ impl Resource for Served {
     }
 }
 
-/// What a good answer is.
+/// Reads the criteria for a successful health check from the parameters.
 fn expected(instance: &Instance) -> Result<Expected, Outcome> {
     let status = match given::number(instance, "health_status", 0)? {
         0 => None,
         status @ 100..600 => u16::try_from(status).ok(),
-        _ => return Err(given::wrong("health_status", "is no status of HTTP, 100 to 599")),
+        _ => return Err(given::wrong("health_status", "must be an HTTP status code from 100 to 599")),
     };
     Ok(Expected { status, text: given::text(instance, "health_text")?.map(str::to_owned) })
 }
@@ -213,35 +213,35 @@ fn job(nginx: &Path) -> Job {
     Job::new(nginx).env("PATH", SEARCH_PATH)
 }
 
-/// Its version, and what it was built with.
+/// Returns the output of `nginx -V`: the version and the build options.
 async fn about(nginx: &Path) -> Result<String, Outcome> {
     let ended = run(&job(nginx).arg("-V"), TEST_DEADLINE).await;
     ended.map(|ended| ended.output).map_err(|error| failed(error.to_string()))
 }
 
-/// nginx with this configuration. Until it has read that, errors go to a log file of the machine's own nginx, unless the
-/// option `-e` names another place; nginx before 1.19.5 does not know that option.
-fn job_with_config(nginx: &Path, about: &str, file: &Path) -> Job {
+/// Builds a job that runs nginx with the configuration `file`. Until it has read the file, nginx logs errors to the
+/// system-wide log, unless `-e` overrides that. Versions before 1.19.5 do not support `-e`.
+fn job_with_config(nginx: &Path, build_info: &str, file: &Path) -> Job {
     let job = job(nginx).arg("-c").arg(file);
-    if knows_error_log_option(about) { job.arg("-e").arg("stderr") } else { job }
+    if knows_error_log_option(build_info) { job.arg("-e").arg("stderr") } else { job }
 }
 
-/// Whether an nginx that says this about itself (`nginx version: nginx/1.18.0 (Ubuntu)`) is 1.19.5 or newer.
-fn knows_error_log_option(about: &str) -> bool {
-    let version = about.lines().find_map(|line| line.strip_prefix("nginx version: ")?.split_once('/'));
+/// Whether version output such as `nginx version: nginx/1.18.0 (Ubuntu)` shows version 1.19.5 or newer.
+fn knows_error_log_option(build_info: &str) -> bool {
+    let version = build_info.lines().find_map(|line| line.strip_prefix("nginx version: ")?.split_once('/'));
     let numbers = version.map_or("", |(_, version)| version).split(|c: char| !c.is_ascii_digit());
     numbers.map_while(|number| number.parse().ok()).take(3).collect::<Vec<u32>>() >= vec![1, 19, 5]
 }
 
-/// The program.
+/// Finds the nginx executable.
 fn nginx() -> Result<PathBuf, Outcome> {
     PROGRAMS.into_iter().map(PathBuf::from).find(|path| path.is_file()).ok_or_else(|| {
-        let text = "nginx is not installed on this node; on Debian: `apt-get install nginx-light`";
+        let text = "nginx is not installed on this node; on Debian, run `apt-get install nginx-light`";
         Outcome::failed(Failure::NotInstalled, text)
     })
 }
 
-/// Who the workers run as: the first user that there is, and its group by name. Only root can choose.
+/// Returns the first existing candidate user and the name of its group. `None` unless the monitor runs as root.
 fn workers() -> Option<(String, String)> {
     if !rustix::process::geteuid().is_root() {
         return None;

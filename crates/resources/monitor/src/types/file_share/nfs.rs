@@ -1,10 +1,10 @@
-//! NFS, by a Ganesha of the share's own.
+//! NFS shares, each served by a dedicated NFS-Ganesha process.
 //!
-//! * **NFS 4 alone**: one port, no portmapper, and locks that a server hands on. What clients hold is in
-//!   its recovery folder, which lies with the data: the next node lets them claim it again in its grace
-//!   period, and nobody else take it.
-//! * **Root of a client is nobody here**, always. Whoever else a client says that somebody is, is believed
-//!   (`sys`): so only clients that are listed are let in.
+//! * **NFSv4 only**: it needs one port and no portmapper, and its locks survive a failover. Client state is kept in
+//!   the recovery directory, on the same disk as the data. During its grace period, the next owner lets clients
+//!   reclaim their state and grants it to no other client.
+//! * **Root is always squashed to `nobody`.** Any other user ID that a client sends is trusted (`sec=sys`), so only
+//!   the listed clients are admitted.
 
 use super::share::{Clients, Share};
 use super::wire::exchange;
@@ -17,51 +17,51 @@ use std::time::Duration;
 
 pub(super) const PROGRAMS: [&str; 2] = ["/usr/bin/ganesha.nfsd", "/usr/sbin/ganesha.nfsd"];
 
-/// The first version that lets its recovery folder be chosen (`RecoveryRoot`). An older one keeps what clients hold on
-/// the node's own disk, where the next node does not find it: after a move, clients would lose their locks.
+/// The first major version with a configurable recovery directory (`RecoveryRoot`). Older versions keep client state
+/// on the node's local disk, where the next owner cannot find it, so clients would lose their locks in a failover.
 const OLDEST_VERSION: u32 = 4;
 
-/// `ganesha.nfsd -v` takes some milliseconds.
+/// Timeout for `ganesha.nfsd -v`, which takes a few milliseconds.
 const VERSION_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long a client may be silent and keep what it holds. The grace period must be longer, or a client
-/// that has just spoken when its server ended would come too late; and for so long nobody can open or lock
-/// anything after a move with clients. Ganesha's own 60 and 90 s are a long time for a takeover.
+/// Time in seconds for which an idle client keeps its state. The grace period must be longer, or a client that renewed
+/// its lease just before the server exited would reclaim too late. After a failover with clients, no file can be
+/// opened or locked during the grace period, so Ganesha's defaults (60 s and 90 s) are too long.
 const LEASE_S: u32 = 20;
 const GRACE_S: u32 = 30;
 
-/// The number of `nobody`, and of its group, in every distribution. Ganesha's own is 4294967294.
+/// The user and group ID of `nobody` on every distribution. Ganesha's default is 4294967294.
 const NOBODY: u32 = 65_534;
 
-/// Whether this Ganesha can keep its state beside the data.
+/// Checks that this version of Ganesha can store its state next to the data.
 pub(super) async fn can_keep_its_state(program: &Path) -> Result<(), Outcome> {
     let ended = process::run(&Job::new(program).arg("-v"), VERSION_DEADLINE).await;
-    let about = ended.map_err(|error| Outcome::failed(Failure::Generic, error.to_string()))?.output;
-    refuse_old_version(&about)
+    let version_output = ended.map_err(|error| Outcome::failed(Failure::Generic, error.to_string()))?.output;
+    refuse_old_version(&version_output)
 }
 
-/// `about`: such as `NFS-Ganesha Release = V4.3`. A version that cannot be read is taken for a new one.
-fn refuse_old_version(about: &str) -> Result<(), Outcome> {
-    let version = about.split_once("Release = V").map_or("", |(_, version)| version.trim());
+/// Checks version output such as `NFS-Ganesha Release = V4.3`. An unparsable version is assumed to be recent.
+fn refuse_old_version(version_output: &str) -> Result<(), Outcome> {
+    let version = version_output.split_once("Release = V").map_or("", |(_, version)| version.trim());
     let major =
         version.split(|c: char| !c.is_ascii_digit()).next().and_then(|major| major.parse::<u32>().ok());
     if major.is_none_or(|major| major >= OLDEST_VERSION) {
         return Ok(());
     }
     let text = format!(
-        "this node has NFS-Ganesha {}, which cannot keep the locks of clients beside the data; install version 4 or \
-         newer (Debian has it from release 12 on)",
+        "this node has NFS-Ganesha {}, which cannot store client locks next to the data; install version 4 or \
+         newer (available in Debian 12 and later)",
         version.lines().next().unwrap_or_default()
     );
     Err(Outcome::failed(Failure::NotInstalled, text))
 }
 
-/// Ganesha's configuration. The texts in it have been checked to need no more than quotes.
+/// Generates the Ganesha configuration. The values have been validated, so quoting them is sufficient.
 pub(super) fn config(share: &Share, state: &Path, run: &Path) -> String {
     let clients: Vec<String> = share.clients.iter().map(known_to_ganesha).collect();
     let access = if share.read_only { "RO" } else { "RW" };
     let mut text = String::from("# Made anew at each start.\n");
-    // Writing to a text cannot fail.
+    // Writing to a `String` cannot fail.
     let _ = write!(
         text,
         "NFS_CORE_PARAM {{\n  Protocols = 4;\n  Bind_addr = {};\n  NFS_Port = {};\n  Enable_NLM = false;\n  \
@@ -89,8 +89,8 @@ pub(super) fn config(share: &Share, state: &Path, run: &Path) -> String {
     text
 }
 
-/// As Ganesha reads it: an address alone without its prefix, which it does not take. It knows no `::/0`
-/// either, but what all the addresses of hosts begin with.
+/// Formats a client entry for Ganesha, which rejects a full-length prefix on a single address. It also rejects `::/0`,
+/// which is replaced with the global, unique local and link-local unicast ranges.
 fn known_to_ganesha(clients: &Clients) -> String {
     match (clients.address, clients.prefix_bits) {
         (IpAddr::V4(address), 32) => address.to_string(),
@@ -100,27 +100,27 @@ fn known_to_ganesha(clients: &Clients) -> String {
     }
 }
 
-/// Networks whose prefix has three digits are more than it reads.
+/// Whether Ganesha can parse the entry. It cannot parse networks with a three-digit prefix length.
 pub(super) fn can_read(clients: &Clients) -> bool {
     clients.address.is_ipv4() || clients.prefix_bits == 128 || clients.prefix_bits < 100
 }
 
-/// Whether it answers: the call that does nothing (RFC 5531), of the program NFS in version 4.
+/// Checks the server by calling the NULL procedure (RFC 5531) of the NFS program, version 4.
 pub(super) async fn answers(server: SocketAddr) -> Result<(), String> {
     const XID: u32 = 0x5f5a_4653;
     let (call, rpc_version, nfs, version, null) = (0, 2, 100_003, 4, 0);
-    // No credentials, no verifier: a flavour and a length each.
+    // Empty credentials and verifier: a flavour and a length each.
     let words: [u32; 10] = [XID, call, rpc_version, nfs, version, null, 0, 0, 0, 0];
     let body: Vec<u8> = words.into_iter().flat_map(u32::to_be_bytes).collect();
-    // The one and only fragment of the message: its length, with the first bit set.
+    // Record mark of the only fragment: its length, with the last-fragment bit set.
     let mark = 0x8000_0000 | u32::try_from(body.len()).unwrap_or(0);
-    let answer = exchange(server, &[&mark.to_be_bytes()[..], &body].concat(), 28).await?;
-    let word = |at: usize| answer[4 * at..].first_chunk().map_or(u32::MAX, |word| u32::from_be_bytes(*word));
-    // After the mark: the number, "reply", "accepted", the verifier, "success".
+    let response = exchange(server, &[&mark.to_be_bytes()[..], &body].concat(), 28).await?;
+    let word = |at: usize| response[4 * at..].first_chunk().map_or(u32::MAX, |word| u32::from_be_bytes(*word));
+    // After the record mark: XID, REPLY, MSG_ACCEPTED, the verifier (two words), SUCCESS.
     match (word(1), word(2), word(3), word(6)) {
         (XID, 1, 0, 0) => Ok(()),
-        (XID, 1, ..) => Err(format!("{server} answers, but does not serve NFS 4")),
-        _ => Err(format!("what {server} answers is not NFS")),
+        (XID, 1, ..) => Err(format!("{server} responds but does not serve NFSv4")),
+        _ => Err(format!("the response from {server} is not valid NFS")),
     }
 }
 

@@ -1,8 +1,8 @@
-//! A share as its parameters define it, and the place of its state.
+//! The parameters of a share, and the location of its state directory.
 //!
-//! What clients hold and who may come is part of the data: it has to be there on the next node. So it lies
-//! on the same disk, beside the folder and not in it: whoever may write there could put a list of users of
-//! his own in its place. Root alone can read it.
+//! Client locks and user accounts must be available on the next owner, so they are stored on the same disk as the data.
+//! The state directory is next to the shared directory, not inside it, where a client with write access could replace
+//! the user database. Only root can read it.
 
 use super::super::given;
 use super::nfs;
@@ -14,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-/// How clients reach it.
+/// The file sharing protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
     Nfs,
@@ -30,7 +30,7 @@ impl Protocol {
     }
 }
 
-/// Addresses that may use it.
+/// An address or network that may access the share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Clients {
     pub(super) address: IpAddr,
@@ -38,15 +38,15 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// An address, or one with the length of its network's prefix; of a network all, whichever of its
-    /// addresses is written.
+    /// Parses an address with an optional prefix length. With a prefix length, any address of a network stands for
+    /// the whole network.
     fn parse(text: &str) -> Option<Self> {
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         let address: IpAddr = address.parse().ok()?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        let prefix_bits = bits.map_or(Ok(most), str::parse).ok()?;
-        (prefix_bits <= most).then_some(Self { address, prefix_bits })
+        let max_bits = if address.is_ipv4() { 32 } else { 128 };
+        let prefix_bits = bits.map_or(Ok(max_bits), str::parse).ok()?;
+        (prefix_bits <= max_bits).then_some(Self { address, prefix_bits })
     }
 }
 
@@ -56,27 +56,27 @@ impl fmt::Display for Clients {
     }
 }
 
-/// The folder that is shared, and how.
+/// The configuration of a share.
 #[derive(Debug, Clone)]
 pub(super) struct Share {
     pub(super) protocol: Protocol,
     pub(super) path: PathBuf,
-    /// By which clients know it.
+    /// The share name that clients use.
     pub(super) name: String,
     pub(super) listen: SocketAddr,
     pub(super) clients: Vec<Clients>,
     pub(super) read_only: bool,
-    /// Where its state lies, if that was said.
+    /// The `state_directory` parameter, if set.
     state: Option<PathBuf>,
 }
 
-/// Longer names of shares some clients of SMB do not show.
+/// Some SMB clients do not display longer share names.
 const NAME_MAX_BYTES: usize = 80;
 
-/// The folder with the states of all shares that lie beside it.
+/// The directory that holds the state of all shares with the same parent directory.
 const OF_ALL: &str = ".steadfast-shares";
 
-/// Names that mean something else to smbd.
+/// Section names that have a special meaning for smbd.
 const NAMES_TAKEN: [&str; 4] = ["global", "homes", "printers", "ipc$"];
 
 impl Share {
@@ -84,25 +84,25 @@ impl Share {
         let protocol = match given::needed(instance, "protocol")? {
             "nfs" => Protocol::Nfs,
             "smb" => Protocol::Smb,
-            _ => return Err(given::wrong("protocol", "is neither \"nfs\" nor \"smb\"")),
+            _ => return Err(given::wrong("protocol", "must be \"nfs\" or \"smb\"")),
         };
         let path = folder("path", given::needed(instance, "path")?)?;
         let own_name = path.file_name().and_then(|name| name.to_str());
         let name = match given::text(instance, "share")?.or(own_name) {
             Some(name) if is_name(name) => name.to_owned(),
             _ => {
-                let why = "is no name of a share: up to 80 letters, digits, `-`, `_` and `.`; set it, if it is \
-                           the folder's own name that will not do";
+                let why = "is not a valid share name (up to 80 letters, digits, `-`, `_` and `.`); set it \
+                           explicitly if the name of the directory is not valid";
                 return Err(given::wrong("share", why));
             }
         };
         let listen = given::needed(instance, "listen")?
             .parse()
-            .map_err(|_| given::wrong("listen", "is no address with a port, such as \"10.0.0.100:2049\""))?;
+            .map_err(|_| given::wrong("listen", "must be an address and port, such as \"10.0.0.100:2049\""))?;
         let clients = given::list(instance, "clients")?.iter().map(|text| {
             Clients::parse(text).ok_or_else(|| {
                 let why = format!(
-                    "has `{}`, which is no address and no network such as 10.0.0.0/24",
+                    "contains `{}`, which is not an IP address or a network such as 10.0.0.0/24",
                     text.escape_debug()
                 );
                 given::wrong("clients", &why)
@@ -110,40 +110,42 @@ impl Share {
         });
         let clients: Vec<Clients> = clients.collect::<Result<_, _>>()?;
         if clients.is_empty() {
-            return Err(given::wrong("clients", "is empty: [\"0.0.0.0/0\", \"::/0\"] lets everybody in"));
+            return Err(given::wrong("clients", "is empty; use [\"0.0.0.0/0\", \"::/0\"] to allow all clients"));
         }
         if protocol == Protocol::Nfs && !clients.iter().all(nfs::can_read) {
-            let why = "has an IPv6 network with a prefix of 100 to 127 bits, which Ganesha cannot read";
+            let why = "contains an IPv6 network with a prefix length of 100 to 127, which Ganesha cannot parse";
             return Err(given::wrong("clients", why));
         }
         let read_only = match instance.parameters.get("read_only") {
             None => false,
             Some(model::desired::Value::Flag(flag)) => *flag,
-            Some(_) => return Err(given::wrong("read_only", "is neither true nor false")),
+            Some(_) => return Err(given::wrong("read_only", "must be true or false")),
         };
         let state = given::text(instance, "state_directory")?;
         let state = state.map(|text| folder("state_directory", text)).transpose()?;
         Ok(Self { protocol, path, name, listen, clients, read_only, state })
     }
 
-    /// Whether the folder is there, and where the state of the share lies. Changes nothing; a disk may take
-    /// its time.
+    /// Checks that the shared directory exists, and returns the state directory. Changes nothing, but may block on
+    /// disk I/O.
     pub(super) fn find_state(&self) -> Result<PathBuf, Outcome> {
         let arguments = |text: String| Outcome::failed(Failure::Arguments, text);
         let shown = self.path.display();
-        let about = fs::metadata(&self.path).ok().filter(fs::Metadata::is_dir).ok_or_else(|| {
+        let metadata = fs::metadata(&self.path).ok().filter(fs::Metadata::is_dir).ok_or_else(|| {
             arguments(format!(
-                "`path`: {shown} is no folder on this node; make it, or let the share depend on the disk that has it"
+                "`path`: {shown} is not a directory on this node; create it, or make the share depend on the \
+                 disk that contains it"
             ))
         })?;
         if let Some(state) = &self.state {
             let inside = fs::canonicalize(&self.path).is_ok_and(|path| {
-                let there = state.ancestors().find_map(|folder| fs::canonicalize(folder).ok());
+                let there = state.ancestors().find_map(|dir| fs::canonicalize(dir).ok());
                 there.is_some_and(|there| there.starts_with(path))
             });
             return match inside {
                 true => Err(arguments(format!(
-                    "`state_directory`: {} is in the shared folder, where clients could change it; use one beside {shown}",
+                    "`state_directory`: {} is inside the shared directory, where clients could modify it; use \
+                     a directory next to {shown}",
                     state.display()
                 ))),
                 false => Ok(state.clone()),
@@ -152,11 +154,11 @@ impl Share {
         let beside = self
             .path
             .parent()
-            .filter(|parent| fs::metadata(parent).is_ok_and(|parent| parent.dev() == about.dev()));
+            .filter(|parent| fs::metadata(parent).is_ok_and(|parent| parent.dev() == metadata.dev()));
         let beside = beside.ok_or_else(|| {
             arguments(format!(
-                "`path`: {shown} is the root of its disk, so the state of the share, which has to move with it, \
-                 cannot lie beside it; share a folder below it, or set `state_directory`"
+                "`path`: {shown} is the root of its file system, so the state that must move with the share \
+                 cannot be stored next to it; share a subdirectory, or set `state_directory`"
             ))
         })?;
         let own = format!("{}-{}", self.protocol.word(), self.name);
@@ -164,7 +166,7 @@ impl Share {
     }
 }
 
-/// Makes the folder of a state. Who owned the one above it could put another one in its place.
+/// Creates the state directory. Its default parent must be private too, or its owner could replace the directory.
 pub(super) fn make_state(state: &Path) -> io::Result<()> {
     if let Some(above) = state.parent().filter(|above| above.ends_with(OF_ALL)) {
         make_private(above)?;
@@ -172,24 +174,25 @@ pub(super) fn make_state(state: &Path) -> io::Result<()> {
     make_private(state)
 }
 
-/// Makes the folder, which only root can enter; or finds it as it has to be.
-pub(super) fn make_private(folder: &Path) -> io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let about = fs::symlink_metadata(folder)?;
+/// Creates a directory that only root can access, or verifies the owner and mode of an existing one.
+pub(super) fn make_private(dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let metadata = fs::symlink_metadata(dir)?;
     let own = rustix::process::geteuid().as_raw();
-    if !about.is_dir() || about.uid() != own || about.mode() & 0o077 != 0 {
-        let why = "it is there already, and others can enter it: remove it, if it holds nothing of value";
+    if !metadata.is_dir() || metadata.uid() != own || metadata.mode() & 0o077 != 0 {
+        let why = "the path already exists and is accessible to other users; remove it if its contents are \
+                   not needed";
         return Err(io::Error::other(why));
     }
     Ok(())
 }
 
-/// A path that both servers take as it is: in a configuration, `%` and the like mean something else.
+/// Validates a directory path. Rejects characters, such as `%`, that are special in the servers' configurations.
 fn folder(parameter: &str, text: &str) -> Result<PathBuf, Outcome> {
     let bad = text.chars().find(|c| c.is_control() || matches!(c, '"' | '\\' | '%'));
     if let Some(bad) = bad {
         let why = format!(
-            "has `{}` in it, which the servers' configurations cannot have: use a name without it",
+            "contains `{}`, which cannot be used in the server configuration; use a path without that character",
             bad.escape_debug()
         );
         return Err(given::wrong(parameter, &why));
@@ -197,7 +200,7 @@ fn folder(parameter: &str, text: &str) -> Result<PathBuf, Outcome> {
     match Path::new(text).is_absolute() && text.trim() == text && text != "/" {
         true => Ok(text.into()),
         false => {
-            Err(given::wrong(parameter, "is no absolute path of a folder, such as \"/srv/data/projects\""))
+            Err(given::wrong(parameter, "must be an absolute directory path, such as \"/srv/data/projects\""))
         }
     }
 }

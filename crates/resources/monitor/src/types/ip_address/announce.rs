@@ -1,8 +1,8 @@
-//! Tells neighbours, and switches, where the address is from now on.
+//! Announces the new location of a virtual IP to neighbours and switches.
 //!
-//! Before each of the later announcements the network is asked who has the address. A host outside the cluster that was
-//! given it by mistake (`rival.rs`) is reported, and the address is announced again: neighbours believe the last one who
-//! spoke.
+//! Each periodic announcement is preceded by a probe for duplicates. A host outside the cluster that was given the
+//! address by mistake is reported (`conflict.rs`), and the address is announced anyway, because neighbours use the
+//! most recent announcement.
 
 use super::frames::{self, Mac};
 use super::message::Link;
@@ -14,23 +14,23 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// After the first, which is part of coming online, it is said so often again, for those who did not
-/// hear it: a port of a switch that was still blocked, a host that was busy.
+/// Number of quick repetitions after the first announcement, which is part of `online`. They reach receivers that
+/// missed it, such as a switch port that was still blocked or a busy host.
 const AGAIN: u64 = 4;
 
-/// From one to the next; as in RFC 5227, and the least that RFC 4861 asks for.
+/// Interval between the quick repetitions, as in RFC 5227. It is also the minimum that RFC 4861 allows.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Later, for as long as the address is online here: somebody may have had it by mistake meanwhile.
+/// Interval of later announcements while the address is online, in case another host used it by mistake meanwhile.
 const NOW_AND_THEN: Duration = Duration::from_secs(10);
 
-/// A timer that comes so much later tells of a process that stood still.
+/// A timer that fires later than this indicates that the process was stalled.
 const PUNCTUAL: Duration = Duration::from_millis(200);
 
-/// How often the network is asked between two announcements. An answer that is lost comes the next time.
+/// Number of probes between two announcements. A lost response is made up for in the next round.
 const QUESTIONS: u32 = 1;
 
-/// Announcements in the background. They end with this.
+/// The background task that repeats announcements. Dropping this aborts it.
 pub(super) struct Announcing(JoinHandle<()>);
 
 impl Drop for Announcing {
@@ -42,8 +42,8 @@ impl Drop for Announcing {
 /// Reports another host that uses the address.
 pub(super) type Report = Box<dyn Fn(Option<Mac>) + Send + Sync>;
 
-/// Says it now, and again in the background. Nothing is said on an interface without hardware addresses. `own` has the
-/// hardware addresses of this node, which answers on all its interfaces.
+/// Announces the address now and starts repeating it in the background. Does nothing on an interface without a MAC
+/// address. `own` lists all MAC addresses of this node, because the node responds on every interface.
 pub(super) fn announce(
     link: &Link,
     address: IpAddr,
@@ -51,43 +51,43 @@ pub(super) fn announce(
     report: Report,
 ) -> io::Result<Option<Announcing>> {
     let Some(mac) = link.mac.map(Mac) else { return Ok(None) };
-    let mouth = Mouth::open(link)?;
+    let sender = Mouth::open(link)?;
     let frames = frames::announcements(mac, address);
-    let say = move || frames.iter().try_for_each(|frame| mouth.say(frame));
-    say()?;
+    let send_frames = move || frames.iter().try_for_each(|frame| sender.say(frame));
+    send_frames()?;
     let link = link.clone();
-    let again = async move {
-        let mut rival = Rival::default();
+    let repeat = async move {
+        let mut conflict = Rival::default();
         for number in 0_u64.. {
             let is_new = number < AGAIN;
-            let pause = if is_new || rival.is_suspected() { EVERY } else { NOW_AND_THEN };
+            let pause = if is_new || conflict.is_suspected() { EVERY } else { NOW_AND_THEN };
             let began = Instant::now();
             tokio::time::sleep(pause).await;
             let mut longest = pause;
             if !is_new {
                 longest += probe::PATIENCE * QUESTIONS;
                 let found = holder(&link, address, &own).await;
-                if rival.is_to_be_reported(found.is_some()) {
+                if conflict.is_to_be_reported(found.is_some()) {
                     report(found.and_then(|Holder(mac)| mac));
                 }
             }
-            // Who was frozen meanwhile may have lost the address to somebody else.
+            // After a stall, another node may have taken over the address.
             if began.elapsed() > longest + PUNCTUAL {
                 continue;
             }
-            if let Err(error) = say() {
-                // The interface may be down for a moment; the looks see to that.
-                tracing::warn!(%address, interface = link.name, %error, "the address was not announced again");
+            if let Err(error) = send_frames() {
+                // The interface may be down briefly; the health checks handle that.
+                tracing::warn!(%address, interface = link.name, %error, "cannot repeat the address announcement");
             }
         }
     };
-    Ok(Some(Announcing(tokio::spawn(again))))
+    Ok(Some(Announcing(tokio::spawn(repeat))))
 }
 
-/// Who else has the address, as far as the network answers.
+/// Probes for another host that uses the address. An error counts as no duplicate.
 async fn holder(link: &Link, address: IpAddr, own: &[Mac]) -> Option<Holder> {
     probe::holder(link, address, own, QUESTIONS).await.unwrap_or_else(|error| {
-        tracing::debug!(%address, interface = link.name, %error, "the network was not asked who has the address");
+        tracing::debug!(%address, interface = link.name, %error, "cannot probe for a duplicate address");
         None
     })
 }

@@ -1,4 +1,4 @@
-//! Frames that ask who has an address, and that say that we have it.
+//! Builds and parses the Ethernet frames that probe for and announce an address.
 //!
 //! IPv4: ARP probes and announcements (RFC 5227). IPv6: neighbour solicitations as in duplicate address
 //! detection (RFC 4862) and unsolicited neighbour advertisements (RFC 4861).
@@ -6,7 +6,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// A hardware address.
+/// A MAC address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Mac(pub(super) [u8; 6]);
 
@@ -21,14 +21,14 @@ impl Mac {
     const NONE: Self = Self([0; 6]);
     const ALL: Self = Self([0xff; 6]);
 
-    /// From the usual notation.
+    /// Parses colon-separated hexadecimal notation.
     pub(super) fn read(text: &str) -> Option<Self> {
         let parts: Option<Vec<u8>> =
             text.trim().split(':').map(|part| u8::from_str_radix(part, 16).ok()).collect();
         parts?.try_into().ok().map(Self)
     }
 
-    /// Where a multicast address of IPv6 is sent to.
+    /// Returns the MAC address for an IPv6 multicast address.
     fn of_multicast(to: Ipv6Addr) -> Self {
         let [.., a, b, c, d] = to.octets();
         Self([0x33, 0x33, a, b, c, d])
@@ -39,10 +39,10 @@ const ARP_REQUEST: u16 = 1;
 const ARP_REPLY: u16 = 2;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
-/// "Take this instead of what you remember."
+/// The Override flag of a neighbour advertisement: receivers replace their cache entry.
 const OVERRIDE: u8 = 0x20;
 
-/// Asks who has an address, without claiming it.
+/// Builds a probe, which queries an address without claiming it.
 pub(super) fn question(own: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => arp(own, ARP_REQUEST, Ipv4Addr::UNSPECIFIED, Mac::NONE, address),
@@ -55,7 +55,7 @@ pub(super) fn question(own: Mac, address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// Says that we have an address. Of ARP both forms: some listen to requests only, some to replies only.
+/// Builds the announcements. Gratuitous ARP is sent as a request and as a reply, because some hosts accept only one.
 pub(super) fn announcements(own: Mac, address: IpAddr) -> Vec<Vec<u8>> {
     match address {
         IpAddr::V4(address) => vec![
@@ -71,10 +71,10 @@ pub(super) fn announcements(own: Mac, address: IpAddr) -> Vec<Vec<u8>> {
     }
 }
 
-fn arp(own: Mac, form: u16, sender: Ipv4Addr, target_mac: Mac, target: Ipv4Addr) -> Vec<u8> {
+fn arp(own: Mac, operation: u16, sender: Ipv4Addr, target_mac: Mac, target: Ipv4Addr) -> Vec<u8> {
     let mut frame = ethernet(Mac::ALL, own, 0x0806);
     frame.extend([0, 1, 8, 0, 6, 4]);
-    frame.extend(form.to_be_bytes());
+    frame.extend(operation.to_be_bytes());
     frame.extend(own.0);
     frame.extend(sender.octets());
     frame.extend(target_mac.0);
@@ -101,7 +101,7 @@ fn neighbour(
     let mut frame = ethernet(Mac::of_multicast(to), own, 0x86dd);
     frame.extend([0x60, 0, 0, 0]);
     frame.extend(length);
-    // The next header, and the hop limit by which receivers know that it comes from their own link.
+    // Next header (ICMPv6) and hop limit. 255 proves to receivers that the packet comes from their own link.
     frame.extend([58, 255]);
     frame.extend(from.octets());
     frame.extend(to.octets());
@@ -113,7 +113,7 @@ fn ethernet(to: Mac, from: Mac, kind: u16) -> Vec<u8> {
     [&to.0[..], &from.0, &kind.to_be_bytes()].concat()
 }
 
-/// The Internet's: over parts of even length.
+/// Computes the Internet checksum. Every part must have an even length.
 fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let pairs = parts.iter().flat_map(|part| part.chunks(2));
     let mut sum: u32 = pairs.map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
@@ -123,7 +123,7 @@ fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     (!u16::try_from(sum).unwrap_or(0)).to_be_bytes()
 }
 
-/// Who claims the address, or wants to, in a frame of ARP.
+/// Returns the sender of an ARP frame that claims or probes for `address`.
 pub(super) fn arp_claim(frame: &[u8], address: Ipv4Addr) -> Option<Mac> {
     let arp = frame.get(14..42)?;
     let is_arp = frame.get(12..14)? == [8, 6] && arp.get(..6)? == [0, 1, 8, 0, 6, 4];
@@ -133,7 +133,7 @@ pub(super) fn arp_claim(frame: &[u8], address: Ipv4Addr) -> Option<Mac> {
     (is_arp && (claims || probes)).then(|| arp.get(8..14)?.try_into().ok().map(Mac))?
 }
 
-/// Who claims the address in a message of ICMPv6: a hardware address, if one is told.
+/// Returns `Some` if the ICMPv6 message advertises `address`, with the MAC address if the message contains one.
 pub(super) fn neighbour_claim(message: &[u8], address: Ipv6Addr) -> Option<Option<Mac>> {
     let claims = message.first() == Some(&ADVERTISEMENT) && message.get(8..24)? == address.octets();
     let option = message.get(24..).unwrap_or_default();
@@ -155,7 +155,7 @@ mod tests {
             assert_eq!(arp_claim(frame, other), None);
             assert!((0..frame.len()).all(|length| arp_claim(&frame[..length], ours).is_none()));
         }
-        // A neighbour that looks for the holder claims nothing.
+        // An ordinary ARP request for the address is not a claim.
         assert_eq!(arp_claim(&arp(OWN, ARP_REQUEST, other, Mac::NONE, ours), ours), None);
     }
 

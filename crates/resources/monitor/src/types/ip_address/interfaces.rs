@@ -4,8 +4,8 @@ use super::message::{Held, Link};
 use model::address::Network;
 use std::net::IpAddr;
 
-/// The interface of this name, or the one with an address of the same network: of several the one with
-/// the longest prefix, then one that works, then the oldest. The error says what there is.
+/// Returns the interface named `wanted`, or else one with an address in the same network. Prefers the longest prefix,
+/// then an operational interface, then the lowest index. The error lists the existing interfaces or addresses.
 pub(super) fn choose<'l>(
     network: &Network,
     wanted: Option<&str>,
@@ -16,54 +16,54 @@ pub(super) fn choose<'l>(
         return links.iter().find(|link| link.is_called(wanted)).ok_or_else(|| {
             let all = |link: &'l Link| std::iter::once(&link.name).chain(&link.alternatives);
             let names: Vec<_> = links.iter().flat_map(all).map(String::as_str).collect();
-            format!("no interface `{wanted}` on this node; there are {}", names.join(", "))
+            format!("interface `{wanted}` does not exist on this node (available: {})", names.join(", "))
         });
     }
     if let IpAddr::V6(own) = network.address
         && own.is_unicast_link_local()
     {
-        let why = "every interface has a network of link-local addresses: set `interface`";
-        return Err(format!("{} can be on any interface: {why}", network.address));
+        let why = "every interface has a link-local network; set `interface`";
+        return Err(format!("cannot choose an interface for {} because {why}", network.address));
     }
-    let fitting = addresses.iter().filter(|held| {
-        // Its own address does not speak for an interface: it may be a leftover.
-        held.network.address != network.address && contains(&held.network, network.address)
+    let candidates = addresses.iter().filter(|assigned| {
+        // Ignore the virtual IP itself: it may be a leftover on the wrong interface.
+        assigned.network.address != network.address && contains(&assigned.network, network.address)
     });
-    let fitting = fitting.filter_map(|held| {
-        let link = links.iter().find(|link| link.index == held.index)?;
-        Some((held.network.prefix_bits, works(link).is_ok(), std::cmp::Reverse(link.index), link))
+    let candidates = candidates.filter_map(|assigned| {
+        let link = links.iter().find(|link| link.index == assigned.index)?;
+        Some((assigned.network.prefix_bits, works(link).is_ok(), std::cmp::Reverse(link.index), link))
     });
-    let best = fitting.max_by_key(|(bits, works, index, _)| (*bits, *works, *index));
+    let best = candidates.max_by_key(|(bits, works, index, _)| (*bits, *works, *index));
     best.map(|(.., link)| link).ok_or_else(|| {
-        let there = addresses.iter().filter_map(|held| {
-            let link = links.iter().find(|link| link.index == held.index)?;
-            Some(format!("{} {}", link.name, show(&held.network)))
+        let existing = addresses.iter().filter_map(|assigned| {
+            let link = links.iter().find(|link| link.index == assigned.index)?;
+            Some(format!("{} {}", link.name, show(&assigned.network)))
         });
-        let there: Vec<_> = there.collect();
-        let there = if there.is_empty() { "none".to_owned() } else { there.join(", ") };
+        let existing: Vec<_> = existing.collect();
+        let existing = if existing.is_empty() { "none".to_owned() } else { existing.join(", ") };
         let network = Network { address: first(network), prefix_bits: network.prefix_bits };
-        format!("no interface with an address in {}; there are {there}; or set `interface`", show(&network))
+        format!("no interface has an address in {} (found: {existing}); set `interface`", show(&network))
     })
 }
 
-/// Whether the node has an address of its own in the network of this one, on the same interface. Clustered
-/// addresses of IPv6 are deprecated, and do not count.
+/// Whether the node has its own address in the network of `clustered`, on the same interface. IPv6 virtual IPs are
+/// marked as deprecated and do not count.
 pub(super) fn has_own_address(clustered: &Held, addresses: &[Held]) -> bool {
-    addresses.iter().any(|held| {
-        held.index == clustered.index
-            && held.network.address != clustered.network.address
-            && held.network.prefix_bits == clustered.network.prefix_bits
-            && contains(&held.network, clustered.network.address)
-            && !held.is_deprecated
+    addresses.iter().any(|assigned| {
+        assigned.index == clustered.index
+            && assigned.network.address != clustered.network.address
+            && assigned.network.prefix_bits == clustered.network.prefix_bits
+            && contains(&assigned.network, clustered.network.address)
+            && !assigned.is_deprecated
     })
 }
 
-/// Whether it can carry traffic. The error says what is wrong.
+/// Checks that the interface is up and has a carrier.
 pub(super) fn works(link: &Link) -> Result<(), String> {
     match (link.is_up, link.has_carrier) {
         (true, true) => Ok(()),
-        (false, _) => Err(format!("{0} is down; `ip link set {0} up` sets it up", link.name)),
-        (true, false) => Err(format!("{} has no carrier: cable, switch or bond", link.name)),
+        (false, _) => Err(format!("{0} is down; bring it up with `ip link set {0} up`", link.name)),
+        (true, false) => Err(format!("{} has no carrier; check the cable, switch or bond", link.name)),
     }
 }
 
@@ -100,10 +100,10 @@ fn first(network: &Network) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn check(address: &str, wanted: Option<&str>, there: &[(&str, bool, &str)]) -> Result<String, String> {
+    fn check(address: &str, wanted: Option<&str>, existing: &[(&str, bool, &str)]) -> Result<String, String> {
         let mut links: Vec<Link> = Vec::new();
         let mut addresses = Vec::new();
-        for (name, up, network) in there {
+        for (name, up, network) in existing {
             let known = links.iter().find(|link| link.name == *name).map(|link| link.index);
             let index = known.unwrap_or_else(|| {
                 let index = u32::try_from(links.len()).unwrap() + 1;
@@ -139,11 +139,11 @@ mod tests {
         let all = [("lo", true, "127.0.0.1/8"), ("eth0", true, "10.99.0.1/24")];
         assert_eq!(
             check("10.0.0.9/24", None, &all).unwrap_err(),
-            "no interface with an address in 10.0.0.0/24; there are lo 127.0.0.1/8, eth0 10.99.0.1/24; \
-             or set `interface`"
+            "no interface has an address in 10.0.0.0/24 (found: lo 127.0.0.1/8, eth0 10.99.0.1/24); \
+             set `interface`"
         );
         let error = check("10.0.0.9/24", Some("eth7"), &all).unwrap_err();
-        assert_eq!(error, "no interface `eth7` on this node; there are lo, lo-also, eth0, eth0-also");
+        assert_eq!(error, "interface `eth7` does not exist on this node (available: lo, lo-also, eth0, eth0-also)");
         assert!(check("fe80::9/64", None, &all).unwrap_err().contains("set `interface`"));
     }
 }

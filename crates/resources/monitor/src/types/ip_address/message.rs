@@ -1,8 +1,8 @@
-//! The few messages of the kernel's routing netlink that an address needs, as bytes.
+//! Encodes and decodes the few rtnetlink messages that a virtual IP needs.
 //!
-//! By hand, because they are two small structures and a list of attributes that have not changed in
-//! twenty years; the crates for it bring hundreds of types, a task of their own, and breaking releases.
-//! Fields are in the machine's byte order, attributes begin at multiples of four.
+//! No library is used: the format is two small structures and a list of attributes, unchanged for twenty years, while
+//! the available crates bring hundreds of types, a background task and breaking releases. Fields are in native byte
+//! order, and attributes are aligned to four bytes.
 
 use model::address::Network;
 use std::net::IpAddr;
@@ -22,18 +22,18 @@ const ACKNOWLEDGE: u16 = 0x4;
 const DUMP: u16 = 0x300;
 const EXCLUSIVE: u16 = 0x200;
 const CREATE: u16 = 0x400;
-/// In answers: the tables changed while they were told, so that something may be missing.
+/// Set in a response if the tables changed during the dump, so that entries may be missing.
 const INTERRUPTED: u16 = 0x10;
 
 const INET: u8 = 2;
 const INET6: u8 = 10;
-/// No duplicate address detection by the kernel.
+/// Disables the kernel's duplicate address detection.
 const NODAD: u32 = 0x02;
-/// The kernel does not choose it as the source of the node's own connections.
+/// The kernel does not select the address as the source of outgoing connections.
 const DEPRECATED: u8 = 0x20;
-/// It has no part in the route to its network.
+/// The kernel does not create a prefix route for the address.
 const NO_PREFIX_ROUTE: u32 = 0x200;
-/// The attribute with the lifetimes of an address: for how long it is preferred, then for how long valid.
+/// The attribute with the preferred and the valid lifetime of an address, in that order.
 const CACHE_INFO: u16 = 6;
 const FOR_EVER: u32 = u32::MAX;
 const ETHERNET: u16 = 1;
@@ -48,18 +48,18 @@ const ALTERNATIVE_NAME: u16 = 53;
 pub(super) struct Link {
     pub(super) index: u32,
     pub(super) name: String,
-    /// Further names that it goes by, such as `enp5s0` where another one is in use.
+    /// Alternative names of the interface, such as `enp5s0`.
     pub(super) alternatives: Vec<String>,
-    /// Whether somebody set it up.
+    /// Whether the interface is administratively up.
     pub(super) is_up: bool,
-    /// Whether there is something at the other end of the cable.
+    /// Whether the interface has a carrier.
     pub(super) has_carrier: bool,
-    /// Its address, where neighbours are found by ARP or neighbour discovery over Ethernet.
+    /// The MAC address, if this is an Ethernet interface that uses ARP or neighbour discovery.
     pub(super) mac: Option<[u8; 6]>,
 }
 
 impl Link {
-    /// Whether this is one of its names.
+    /// Whether `name` is the interface's name or one of its alternative names.
     pub(super) fn is_called(&self, name: &str) -> bool {
         self.name == name || self.alternatives.iter().any(|other| other == name)
     }
@@ -70,60 +70,60 @@ impl Link {
 pub(super) struct Held {
     pub(super) index: u32,
     pub(super) network: Network,
-    /// Only for connections that others make to it (IPv6).
+    /// Whether the address is used only for incoming connections (IPv6).
     pub(super) is_deprecated: bool,
-    /// The kernel removes it after so long; nothing: it stays.
+    /// The remaining valid lifetime, after which the kernel removes the address; `None` if it is permanent.
     pub(super) valid_secs: Option<u32>,
 }
 
-/// What the kernel says.
+/// A decoded message from the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Message {
     Link(Link),
     LinkGone(u32),
     Address(Held),
     AddressGone(Held),
-    /// The end of an answer: zero, or the number of the error.
+    /// The end of a response: zero, or a positive errno.
     End(i32),
     Other,
 }
 
-/// A message, the number of the request that it answers, and whether the answer is complete.
+/// A message with the sequence number of its request, and whether the dump was interrupted.
 pub(super) struct Received {
     pub(super) sequence: u32,
     pub(super) interrupted: bool,
     pub(super) message: Message,
 }
 
-/// Asks for all interfaces.
+/// Encodes a request to dump all interfaces.
 pub(super) fn all_links(sequence: u32) -> Vec<u8> {
     request(GET_LINK, DUMP, sequence, &[0; 16])
 }
 
-/// Asks for all addresses of the family of this one.
+/// Encodes a request to dump all addresses in the family of `like`.
 pub(super) fn all_addresses(sequence: u32, like: IpAddr) -> Vec<u8> {
     request(GET_ADDRESS, DUMP, sequence, &[family(like), 0, 0, 0, 0, 0, 0, 0])
 }
 
-/// Adds an address. The kernel does not look for a duplicate: `probe.rs` has done so.
+/// Encodes a request to add an address. The kernel's duplicate address detection is off, because `probe.rs` does it.
 ///
-/// One of IPv6 is deprecated from the beginning, or the node would use it for its own connections, which
-/// break when it moves. If the node has `has_route` to its network by an address of its own, it leaves that
-/// alone.
-pub(super) fn add(sequence: u32, held: &Held, has_route: bool) -> Vec<u8> {
-    let mut bytes = address(held);
-    let valid = held.valid_secs.unwrap_or(FOR_EVER);
-    let preferred = if held.network.address.is_ipv6() { 0 } else { valid };
+/// An IPv6 address is deprecated from the start. Otherwise the node would use it for outgoing connections, which break
+/// when the address moves. `has_route` means that another address of the node provides the prefix route, which is then
+/// left unchanged.
+pub(super) fn add(sequence: u32, assigned: &Held, has_route: bool) -> Vec<u8> {
+    let mut bytes = address(assigned);
+    let valid = assigned.valid_secs.unwrap_or(FOR_EVER);
+    let preferred = if assigned.network.address.is_ipv6() { 0 } else { valid };
     let lifetimes = [preferred, valid, 0, 0].map(u32::to_ne_bytes);
     attribute(&mut bytes, CACHE_INFO, &lifetimes.concat());
-    let flags = NODAD | if has_route && held.network.address.is_ipv6() { NO_PREFIX_ROUTE } else { 0 };
+    let flags = NODAD | if has_route && assigned.network.address.is_ipv6() { NO_PREFIX_ROUTE } else { 0 };
     attribute(&mut bytes, 8, &flags.to_ne_bytes());
     request(NEW_ADDRESS, ACKNOWLEDGE | CREATE | EXCLUSIVE, sequence, &bytes)
 }
 
-/// Takes one away.
-pub(super) fn remove(sequence: u32, held: &Held) -> Vec<u8> {
-    request(DEL_ADDRESS, ACKNOWLEDGE, sequence, &address(held))
+/// Encodes a request to remove an address.
+pub(super) fn remove(sequence: u32, assigned: &Held) -> Vec<u8> {
+    request(DEL_ADDRESS, ACKNOWLEDGE, sequence, &address(assigned))
 }
 
 fn family(address: IpAddr) -> u8 {
@@ -142,12 +142,12 @@ fn request(kind: u16, flags: u16, sequence: u32, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn address(held: &Held) -> Vec<u8> {
-    let Network { address, prefix_bits } = held.network;
-    // The kernel refuses a loopback address that says it is good outside the host (RT_SCOPE_HOST is 254).
+fn address(assigned: &Held) -> Vec<u8> {
+    let Network { address, prefix_bits } = assigned.network;
+    // The kernel rejects a loopback address with global scope (RT_SCOPE_HOST is 254).
     let scope = if address.is_loopback() { 254 } else { 0 };
     let mut bytes = vec![family(address), prefix_bits, 0, scope];
-    bytes.extend(held.index.to_ne_bytes());
+    bytes.extend(assigned.index.to_ne_bytes());
     let own = match address {
         IpAddr::V4(own) => own.octets().to_vec(),
         IpAddr::V6(own) => own.octets().to_vec(),
@@ -168,7 +168,7 @@ fn attribute(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
     bytes.resize(bytes.len().next_multiple_of(4), 0);
 }
 
-/// All messages of a datagram. What is cut off or makes no sense is left out.
+/// Decodes all messages of a datagram. Truncated and malformed messages are ignored.
 pub(super) fn read(mut bytes: &[u8]) -> Vec<Received> {
     let mut all = Vec::new();
     while let (Some(length), Some(kind), Some(flags), Some(sequence)) =
@@ -189,7 +189,7 @@ pub(super) fn read(mut bytes: &[u8]) -> Vec<Received> {
 
 fn understood(kind: u16, body: &[u8]) -> Option<Message> {
     Some(match kind {
-        // An acknowledgement is an error of number zero; errors are negative.
+        // An acknowledgement is an error message with code zero; real error codes are negative.
         ERROR => Message::End(number(body, 0)?.cast_signed().wrapping_neg()),
         DONE => Message::End(number(body, 0).unwrap_or(0).cast_signed().wrapping_neg()),
         NEW_LINK => Message::Link(link(body)?),
@@ -227,7 +227,7 @@ fn link(body: &[u8]) -> Option<Link> {
 
 fn held(body: &[u8]) -> Option<Held> {
     let (family, prefix_bits, index) = (*body.first()?, *body.get(1)?, number(body, 4)?);
-    let (mut own, mut other_end, mut valid_secs) = (None, None, None);
+    let (mut local, mut peer, mut valid_secs) = (None, None, None);
     for (kind, value) in attributes(body.get(8..)?) {
         let address = || match family {
             INET => <[u8; 4]>::try_from(value).ok().map(IpAddr::from),
@@ -235,15 +235,15 @@ fn held(body: &[u8]) -> Option<Held> {
             _ => None,
         };
         match kind {
-            1 => other_end = address(),
-            2 => own = address(),
+            1 => peer = address(),
+            2 => local = address(),
             CACHE_INFO => valid_secs = number(value, 4).filter(|secs| *secs != FOR_EVER),
             _ => {}
         }
     }
     let is_deprecated = *body.get(2)? & DEPRECATED != 0;
-    // IPv6 tells only one of them, unless there is another end.
-    let network = Network { address: own.or(other_end)?, prefix_bits };
+    // IPv6 sends only IFA_ADDRESS, unless the address has a peer.
+    let network = Network { address: local.or(peer)?, prefix_bits };
     Some(Held { index, network, is_deprecated, valid_secs })
 }
 
@@ -252,7 +252,7 @@ fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
         let (length, kind) = (usize::from(short(bytes, 0)?), short(bytes, 2)?);
         let value = bytes.get(4..length)?;
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
-        // The two highest bits say how the value is made, not what it is.
+        // The two highest bits are flags (nested, byte order), not part of the type.
         Some((kind & 0x3fff, value))
     })
 }

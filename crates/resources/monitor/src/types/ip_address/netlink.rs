@@ -1,7 +1,7 @@
-//! A conversation with the kernel about interfaces and addresses.
+//! Netlink sockets for querying and changing interfaces and addresses.
 //!
-//! The kernel answers a request within the call that sends it, so nothing here waits: an address is
-//! added, or a thousand of them listed, in microseconds, on the thread that asks.
+//! The kernel handles a request within the system call that sends it, so requests do not block. Adding an address or
+//! listing a thousand takes microseconds, on the calling thread.
 
 use super::message::{self, Held, Link, Message};
 use rustix::io::Errno;
@@ -13,17 +13,17 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 use tokio::net::unix::pipe::Receiver;
 
-/// The groups of notices: interfaces, IPv4 addresses, IPv6 addresses.
+/// The multicast groups for changes of interfaces, IPv4 addresses and IPv6 addresses.
 const NOTICES: u32 = 0x1 | 0x10 | 0x100;
 
-/// The kernel's datagrams are no longer than this if they are read with such a buffer.
+/// The kernel sends no datagram larger than this to a reader that uses a buffer of this size.
 const BUFFER: usize = 32 << 10;
 
-/// A list that changed while it was read is read again; so often, then it is taken as it is. Whoever
-/// changes addresses without a pause must not keep us from looking.
+/// An interrupted dump is attempted up to this many times and then accepted as it is, so that a process that changes
+/// addresses continuously cannot block health checks.
 const TRIES: u32 = 5;
 
-/// For questions and orders.
+/// A netlink socket for requests.
 pub(super) struct Netlink {
     socket: OwnedFd,
     sequence: u32,
@@ -32,33 +32,33 @@ pub(super) struct Netlink {
 impl Netlink {
     pub(super) fn open() -> io::Result<Self> {
         let socket = open(SocketFlags::CLOEXEC, 0)?;
-        // A guard: a kernel that did not answer would block this monitor.
+        // A safeguard: without a timeout, a missing response would block the monitor.
         sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(Duration::from_secs(1)))?;
         Ok(Self { socket, sequence: 0 })
     }
 
     pub(super) fn links(&mut self) -> io::Result<Vec<Link>> {
         let all = self.list(message::all_links)?.into_iter();
-        Ok(all.filter_map(|said| if let Message::Link(link) = said { Some(link) } else { None }).collect())
+        Ok(all.filter_map(|message| if let Message::Link(link) = message { Some(link) } else { None }).collect())
     }
 
-    /// All addresses of the family of this one.
+    /// Lists all addresses in the family of `like`.
     pub(super) fn addresses(&mut self, like: IpAddr) -> io::Result<Vec<Held>> {
         let all = self.list(|sequence| message::all_addresses(sequence, like))?.into_iter();
-        Ok(all.filter_map(|said| if let Message::Address(held) = said { Some(held) } else { None }).collect())
+        Ok(all.filter_map(|message| if let Message::Address(assigned) = message { Some(assigned) } else { None }).collect())
     }
 
-    /// Adds an address; that it is there already is as good. `has_route`: as [`message::add`].
-    pub(super) fn add(&mut self, held: &Held, has_route: bool) -> io::Result<()> {
-        match self.ask(|sequence| message::add(sequence, held, has_route)) {
+    /// Adds an address. Succeeds if it already exists. For `has_route`, see [`message::add_address_request`].
+    pub(super) fn add(&mut self, assigned: &Held, has_route: bool) -> io::Result<()> {
+        match self.ask(|sequence| message::add(sequence, assigned, has_route)) {
             Err(error) if Errno::from_io_error(&error) == Some(Errno::EXIST) => Ok(()),
             other => other.map(drop),
         }
     }
 
-    /// Takes an address away; that it is gone already, or its interface, is as good.
-    pub(super) fn remove(&mut self, held: &Held) -> io::Result<()> {
-        match self.ask(|sequence| message::remove(sequence, held)) {
+    /// Removes an address. Succeeds if the address or its interface no longer exists.
+    pub(super) fn remove(&mut self, assigned: &Held) -> io::Result<()> {
+        match self.ask(|sequence| message::remove(sequence, assigned)) {
             Err(error)
                 if matches!(Errno::from_io_error(&error), Some(Errno::ADDRNOTAVAIL | Errno::NODEV)) =>
             {
@@ -82,7 +82,7 @@ impl Netlink {
     fn ask(&mut self, request: impl Fn(u32) -> Vec<u8>) -> io::Result<Answer> {
         self.sequence = self.sequence.wrapping_add(1);
         rustix::net::send(&self.socket, &request(self.sequence), SendFlags::empty())?;
-        let mut answer = Answer { messages: Vec::new(), interrupted: false };
+        let mut response = Answer { messages: Vec::new(), interrupted: false };
         let mut buffer = vec![0; BUFFER];
         loop {
             let (count, _) = rustix::net::recv(&self.socket, buffer.as_mut_slice(), RecvFlags::empty())?;
@@ -90,11 +90,11 @@ impl Netlink {
                 if received.sequence != self.sequence {
                     continue;
                 }
-                answer.interrupted |= received.interrupted;
+                response.interrupted |= received.interrupted;
                 match received.message {
-                    Message::End(0) => return Ok(answer),
+                    Message::End(0) => return Ok(response),
                     Message::End(error) => return Err(io::Error::from_raw_os_error(error)),
-                    message => answer.messages.push(message),
+                    message => response.messages.push(message),
                 }
             }
         }
@@ -106,8 +106,8 @@ struct Answer {
     interrupted: bool,
 }
 
-/// For what the kernel says by itself. tokio waits for any such thing as it waits for a pipe, and this is
-/// the form in which it takes one without `unsafe`.
+/// A netlink socket for notifications. It is wrapped as a pipe, which lets tokio poll any file descriptor without
+/// `unsafe`.
 pub(super) struct Notices(Receiver);
 
 impl Notices {
@@ -116,7 +116,7 @@ impl Notices {
         Ok(Self(Receiver::from_owned_fd_unchecked(socket)?))
     }
 
-    /// The next ones; nothing: some were lost.
+    /// Waits for the next notifications. Returns `None` if some were lost.
     pub(super) async fn next(&self) -> io::Result<Option<Vec<Message>>> {
         let mut buffer = vec![0; BUFFER];
         loop {
@@ -135,7 +135,7 @@ impl Notices {
 }
 
 fn open(flags: SocketFlags, groups: u32) -> io::Result<OwnedFd> {
-    // The protocol of interfaces and addresses is number zero: none.
+    // NETLINK_ROUTE is protocol 0, which rustix represents as `None`.
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
     rustix::net::bind(&socket, &SocketAddrNetlink::new(0, groups))?;
     Ok(socket)

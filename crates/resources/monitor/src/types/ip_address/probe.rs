@@ -1,9 +1,9 @@
-//! Duplicate address detection: asks whether somebody else uses the address, before it is added.
+//! Duplicate address detection: checks whether another host uses an address.
 //!
-//! As RFC 5227 and RFC 4862 say, but within 0.6 s instead of some seconds: their waits are for networks that
-//! are still coming up, with hosts that all start at once. For IPv6 we ask too, and do not leave it to
-//! the kernel: the kernel takes one to two seconds, does not say who the other is, and would take a
-//! member that is about to lose the address for a stranger.
+//! Follows RFC 5227 and RFC 4862, but takes 0.6 s instead of several seconds: their delays are meant for networks that
+//! are still coming up, with all hosts starting at once. IPv6 detection is not left to the kernel, which takes one to
+//! two seconds, does not identify the other host, and would treat a member that is about to lose the address as a
+//! conflict.
 
 use super::frames::{self, Mac};
 use super::message::Link;
@@ -13,40 +13,40 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// So often is asked before the address is added, so that two lost frames are no free address.
+/// Number of probes before the address is added, so that two lost frames do not make it appear free.
 pub(super) const QUESTIONS: u32 = 3;
 
-/// After each question an answer is waited for so long. On a local network one comes within a
-/// millisecond; hosts that sleep, and switches that learn, take some tens.
+/// Time to wait for a response to each probe. On a local network it arrives within a millisecond; sleeping hosts and
+/// learning switches take tens of milliseconds.
 pub(super) const PATIENCE: Duration = Duration::from_millis(200);
 
-/// Somebody else has it.
+/// Another host that uses the address, with its MAC address if known.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Holder(pub(super) Option<Mac>);
 
-/// Who else claims the address on this interface, apart from those to be ignored. Nobody has one on an
-/// interface without hardware addresses.
+/// Finds a host, other than those in `ignored`, that claims the address on this interface. Returns `None` for an
+/// interface without a MAC address.
 pub(super) async fn holder(
     link: &Link,
     address: IpAddr,
     ignored: &[Mac],
-    questions: u32,
+    probe_count: u32,
 ) -> io::Result<Option<Holder>> {
     let Some(own) = link.mac.map(Mac) else { return Ok(None) };
-    // Listens before it asks.
-    let (ear, mouth) = (Ear::open(link, address)?, Mouth::open(link)?);
-    let question = frames::question(own, address);
-    for _ in 0..questions {
-        mouth.say(&question)?;
-        let stranger = async {
+    // Listen before sending, so that no response is missed.
+    let (listener, sender) = (Ear::open(link, address)?, Mouth::open(link)?);
+    let probe_frame = frames::question(own, address);
+    for _ in 0..probe_count {
+        sender.say(&probe_frame)?;
+        let conflict = async {
             loop {
-                match ear.claim().await? {
+                match listener.claim().await? {
                     Some(mac) if mac == own || ignored.contains(&mac) => {}
                     mac => return io::Result::Ok(Holder(mac)),
                 }
             }
         };
-        if let Ok(found) = timeout(PATIENCE, stranger).await {
+        if let Ok(found) = timeout(PATIENCE, conflict).await {
             return found.map(Some);
         }
     }

@@ -1,46 +1,46 @@
-//! Puts an address back that another program has removed, so that nothing that uses it is restarted.
+//! Restores an address that another program removed, so that dependent resources are not restarted.
 //!
-//! systemd-networkd removes every address that it did not add, at each of its restarts and with some
-//! renewals of DHCP. Connections survive if the address is back at once.
+//! systemd-networkd removes every address that it did not add when it restarts, and on some DHCP renewals. Connections
+//! survive if the address is restored immediately.
 //!
-//! Only what may still be here comes back: the daemon gives each address a lifetime that ends with its
-//! lease, and one that is put back has no more than was left of it. One without a lifetime is nobody's, and
-//! stays away. So does one whose daemon has ended: its successor may have given the address up.
+//! An address is restored only while this node may still hold it. The daemon gives each address a lifetime that ends
+//! with the lease, and a restored address gets at most the remainder. An address without a lifetime has no lease and
+//! is not restored. Neither is an address whose daemon has exited, because the next incarnation may have released it.
 
 use super::message::Held;
 use rustix::process::{Pid, getppid};
 use std::time::{Duration, Instant};
 
-/// So often within [`PERIOD`], and then somebody insists on its removal.
+/// Maximum number of restores within [`RESTORE_WINDOW`]. Further removals are assumed to be deliberate.
 const TIMES_MAX: usize = 5;
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// What is known of an address while it is watched.
+/// Tracks the lifetime and the recent restores of a monitored address.
 pub(super) struct Restore {
     daemon: Option<Pid>,
-    /// Until when the kernel would have kept it.
+    /// The time at which the kernel would have expired the address.
     until: Option<Instant>,
     restored: Vec<Instant>,
 }
 
 impl Restore {
-    /// For a process whose parent is the daemon.
+    /// Creates a tracker. The parent of this process must be the daemon.
     pub(super) fn new() -> Self {
         Self { daemon: getppid(), until: None, restored: Vec::new() }
     }
 
-    /// The kernel has listed it. What is left of its lifetime is rounded up then.
-    pub(super) fn listed(&mut self, held: &Held) {
-        self.until = held.valid_secs.map(|secs| after(secs.saturating_sub(1)));
+    /// Records the lifetime from an address dump. The kernel rounds it up there, so one second is subtracted.
+    pub(super) fn listed(&mut self, assigned: &Held) {
+        self.until = assigned.valid_secs.map(|secs| after(secs.saturating_sub(1)));
     }
 
-    /// The kernel has just changed its lifetime.
-    pub(super) fn renewed(&mut self, held: &Held) {
-        self.until = held.valid_secs.map(after);
+    /// Records a lifetime that the kernel has just set.
+    pub(super) fn renewed(&mut self, assigned: &Held) {
+        self.until = assigned.valid_secs.map(after);
     }
 
-    /// It has just gone: as what it may come back.
-    pub(super) fn gone(&mut self, held: &Held) -> Option<Held> {
+    /// Handles the removal of the address. Returns the address to add again, if it may be restored.
+    pub(super) fn gone(&mut self, assigned: &Held) -> Option<Held> {
         let now = Instant::now();
         let left = self.until.take()?.saturating_duration_since(now).as_secs();
         self.restored.retain(|at| now.duration_since(*at) < PERIOD);
@@ -48,7 +48,7 @@ impl Restore {
             return None;
         }
         self.restored.push(now);
-        Some(Held { valid_secs: u32::try_from(left).ok(), is_deprecated: false, ..held.clone() })
+        Some(Held { valid_secs: u32::try_from(left).ok(), is_deprecated: false, ..assigned.clone() })
     }
 }
 
@@ -67,14 +67,14 @@ mod tests {
     #[test]
     fn an_address_comes_back_for_what_was_left_of_its_lifetime() {
         let mut restore = Restore::new();
-        assert_eq!(restore.gone(&held(None)), None, "nothing is known of it");
+        assert_eq!(restore.gone(&held(None)), None, "the lifetime is unknown");
         restore.renewed(&held(None));
-        assert_eq!(restore.gone(&held(None)), None, "it has no lifetime, and so no lease");
+        assert_eq!(restore.gone(&held(None)), None, "an address without a lifetime has no lease");
         restore.renewed(&held(Some(1)));
         assert_eq!(restore.gone(&held(None)), None, "less than a second is left");
         restore.listed(&held(Some(600)));
         assert_eq!(restore.gone(&held(None)), Some(held(Some(598))));
-        assert_eq!(restore.gone(&held(None)), None, "it was not there since");
+        assert_eq!(restore.gone(&held(None)), None, "the address has not been seen since its removal");
     }
 
     #[test]

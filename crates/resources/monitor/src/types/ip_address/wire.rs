@@ -1,7 +1,7 @@
-//! Frames to and from an interface.
+//! Sends and receives raw frames on an interface.
 //!
-//! A socket of this kind is bound by an address of the link layer. The safe way to one of those is the
-//! system's list of interfaces, which has them ready-made, one for each interface.
+//! A packet socket is bound to a link-layer address. `getifaddrs` returns one for each interface, which avoids
+//! constructing it with `unsafe`.
 
 use super::frames::{self, Mac};
 use super::message::Link;
@@ -17,7 +17,7 @@ pub(super) struct Mouth(OwnedFd);
 
 impl Mouth {
     pub(super) fn open(link: &Link) -> io::Result<Self> {
-        // Without a protocol it receives nothing.
+        // A packet socket without a protocol receives nothing.
         Ok(Self(packets(link, None)?))
     }
 
@@ -27,9 +27,9 @@ impl Mouth {
     }
 }
 
-/// Hears who claims an address.
+/// Receives the packets in which other hosts claim an address.
 pub(super) struct Ear {
-    /// As tokio takes anything readable without `unsafe`.
+    /// Wrapped as a pipe, which lets tokio poll any file descriptor without `unsafe`.
     socket: Receiver,
     address: IpAddr,
 }
@@ -38,19 +38,19 @@ impl Ear {
     pub(super) fn open(link: &Link, address: IpAddr) -> io::Result<Self> {
         let socket = match address {
             IpAddr::V4(_) => packets(link, Some(eth::ARP))?,
-            // Not as frames: all traffic of the interface would come by.
+            // A packet socket would receive all IPv6 traffic of the interface.
             IpAddr::V6(_) => {
                 let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
                 let protocol = Some(ipproto::ICMPV6);
                 rustix::net::socket_with(AddressFamily::INET6, SocketType::RAW, flags, protocol)?
             }
         };
-        // What came before the socket was bound may be from another interface.
+        // Discard packets that arrived before the socket was bound: they may be from another interface.
         while rustix::net::recv(&socket, &mut [0; 1][..], RecvFlags::empty()).is_ok() {}
         Ok(Self { socket: Receiver::from_owned_fd_unchecked(socket)?, address })
     }
 
-    /// The next claim: a hardware address, if one is told.
+    /// Waits for the next claim, and returns its MAC address if it contains one.
     pub(super) async fn claim(&self) -> io::Result<Option<Mac>> {
         loop {
             self.socket.readable().await?;
@@ -65,7 +65,7 @@ impl Ear {
         }
     }
 
-    /// What has come; nothing, if nothing has.
+    /// Reads one packet without blocking. Returns `None` if there is none.
     fn take(&self) -> io::Result<Option<Vec<u8>>> {
         let mut buffer = vec![0; 256];
         match self.socket.try_read(&mut buffer) {
@@ -85,11 +85,11 @@ fn packets(link: &Link, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
     let of_link = |address: &SockaddrStorage| {
         address.as_link_addr().is_some_and(|found| u32::try_from(found.ifindex()) == Ok(link.index))
     };
-    let gone = || io::Error::other(format!("{} is gone", link.name));
+    let gone = || io::Error::other(format!("interface {} no longer exists", link.name));
     let address = addresses.into_iter().find(of_link).ok_or_else(gone)?;
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, protocol)?;
-    // The address names no protocol, so the socket keeps its own.
+    // The address specifies no protocol, so the socket keeps its own.
     nix::sys::socket::bind(socket.as_raw_fd(), &address)?;
     Ok(socket)
 }

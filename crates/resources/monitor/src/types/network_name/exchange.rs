@@ -1,8 +1,8 @@
-//! Asking a DNS server, signed, and believing only what it has signed (RFC 8945).
+//! Sends TSIG-signed DNS requests and accepts only signed responses (RFC 8945).
 //!
-//! Over UDP, again while nothing comes, and over TCP when an answer is cut off. Every try is signed anew:
-//! its time is part of the signature. That an answer belongs to its question is what the signature says;
-//! the number of a message only tells a late answer from one that is waited for.
+//! Requests are sent over UDP with retries, and over TCP if the response is truncated. Every attempt is signed again,
+//! because the signature includes the time. The signature proves that a response belongs to its request; the message
+//! ID only filters out late responses.
 
 use super::message::{Answer, Unsigned};
 use domain::base::iana::{Rtype, TsigRcode};
@@ -17,74 +17,76 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout_at};
 
-/// How long the first try waits; each further one waits twice as long. A server in the same data centre
-/// answers within milliseconds, and a lost packet must not cost a takeover much.
+/// Timeout of the first attempt, doubled for each retry. A server in the same data centre responds within
+/// milliseconds, and a lost packet must not delay a failover by much.
 const FIRST_TRY: Duration = Duration::from_millis(500);
 
-/// The longest wait of one try, so that a server that comes back is met soon.
+/// Upper limit on the timeout of one attempt, so that a recovered server is reached soon.
 const TRY_MAX: Duration = Duration::from_secs(4);
 
-/// Longer answers over UDP come only to those who ask for them.
+/// Servers send larger UDP responses only to clients that request them.
 const DATAGRAM_MAX_BYTES: usize = 4096;
 
-/// A server, and the key that it shares with us.
+/// A DNS server and the TSIG key that is shared with it.
 pub(super) struct Server {
     pub(super) address: SocketAddr,
     pub(super) key: Key,
 }
 
-/// Why there is no answer that could be believed.
+/// The reason why no authenticated response was received.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unanswered {
-    #[error("{server} does not answer ({why}); `dig @{} -p {} +norec . SOA` asks it too", server.ip(), server.port())]
+    #[error(
+        "{server} did not respond ({why}); test it with `dig @{} -p {} +norec . SOA`",
+        server.ip(),
+        server.port()
+    )]
     Silent { server: SocketAddr, why: String },
     #[error(
-        "this node's clock and that of {server} are {seconds} s apart, which makes every signature void; \
-         set them right: `timedatectl` on both"
+        "the clocks of this node and {server} are {seconds} s apart, which invalidates TSIG signatures; \
+         check and correct both with `timedatectl`"
     )]
     Clocks { server: SocketAddr, seconds: u64 },
     #[error(
-        "{server} does not know the key `{key}`, or not with this algorithm; include the key's file in its \
-         configuration, then `rndc reconfig`"
+        "{server} does not know the key `{key}` or uses another algorithm for it; include the key file in the \
+         server configuration, then run `rndc reconfig`"
     )]
     UnknownKey { server: SocketAddr, key: String },
-    #[error("{server} has another secret for the key `{key}`; copy the key's file from it")]
+    #[error("{server} has a different secret for the key `{key}`; copy the key file from the server")]
     OtherSecret { server: SocketAddr, key: String },
-    #[error("what {server} answers ({code}) is not to be believed: {why}")]
+    #[error("cannot authenticate the response from {server} ({code}): {why}")]
     NotSigned { server: SocketAddr, code: String, why: String },
-    #[error(
-        "{server} does not say what it has under that name ({code}); look at `allow-query` and at its log"
-    )]
+    #[error("{server} rejected the query ({code}); check `allow-query` and the server log")]
     Refused { server: SocketAddr, code: String },
-    #[error("the message cannot be made: its names are too long")]
+    #[error("cannot build the DNS message because the names are too long")]
     TooLong,
 }
 
 impl Server {
-    /// Asks until there is an answer that it has signed, or time is up.
+    /// Sends a request, retrying until a signed response arrives or the deadline passes.
     pub(super) async fn ask(
         &self,
-        what: impl Fn(u16) -> Result<Unsigned, PushError>,
+        build_request: impl Fn(u16) -> Result<Unsigned, PushError>,
         until: Instant,
     ) -> Result<Answer, Unanswered> {
         let mut wait = FIRST_TRY;
         loop {
-            let why = match self.over_udp(&what, until.min(Instant::now() + wait)).await? {
-                Ok(answer) if answer.header().tc() => match self.over_tcp(&what, until).await? {
-                    Ok(answer) => return Ok(answer),
+            let why = match self.over_udp(&build_request, until.min(Instant::now() + wait)).await? {
+                Ok(response) if response.header().tc() => match self.over_tcp(&build_request, until).await? {
+                    Ok(response) => return Ok(response),
                     Err(why) => why,
                 },
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(why) => why,
             };
             if Instant::now() + FIRST_TRY >= until {
                 let why = match why.kind() {
-                    io::ErrorKind::TimedOut => "nothing came back".to_owned(),
+                    io::ErrorKind::TimedOut => "timed out".to_owned(),
                     _ => why.to_string(),
                 };
                 return Err(Unanswered::Silent { server: self.address, why });
             }
-            // A refused packet comes back at once: the rest of the try is waited for all the same.
+            // Errors such as "connection refused" return immediately, so wait before retrying.
             tokio::time::sleep(if why.kind() == io::ErrorKind::TimedOut {
                 Duration::ZERO
             } else {
@@ -95,13 +97,13 @@ impl Server {
         }
     }
 
-    /// One try. What goes wrong on the way is inside; what is wrong with the answer is outside.
+    /// Makes one attempt. The inner error is a transport failure, which can be retried; the outer one is final.
     async fn over_udp(
         &self,
-        what: impl Fn(u16) -> Result<Unsigned, PushError>,
+        build_request: impl Fn(u16) -> Result<Unsigned, PushError>,
         until: Instant,
     ) -> Result<io::Result<Answer>, Unanswered> {
-        let (message, transaction, id) = self.signed(what)?;
+        let (message, transaction, id) = self.signed(build_request)?;
         let exchanged = timeout_at(until, async {
             let any: IpAddr = match self.address {
                 SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -113,8 +115,8 @@ impl Server {
             let mut buffer = vec![0; DATAGRAM_MAX_BYTES];
             loop {
                 let count = socket.recv(&mut buffer).await?;
-                if let Some(answer) = answer(buffer[..count].to_vec(), id) {
-                    return Ok(answer);
+                if let Some(response) = answer(buffer[..count].to_vec(), id) {
+                    return Ok(response);
                 }
             }
         });
@@ -123,28 +125,28 @@ impl Server {
 
     async fn over_tcp(
         &self,
-        what: impl Fn(u16) -> Result<Unsigned, PushError>,
+        build_request: impl Fn(u16) -> Result<Unsigned, PushError>,
         until: Instant,
     ) -> Result<io::Result<Answer>, Unanswered> {
-        let (message, transaction, id) = self.signed(what)?;
+        let (message, transaction, id) = self.signed(build_request)?;
         let length = u16::try_from(message.len()).map_err(|_| Unanswered::TooLong)?;
         let exchanged = timeout_at(until, async {
             let mut stream = TcpStream::connect(self.address).await?;
             stream.write_all(&[&length.to_be_bytes()[..], &message].concat()).await?;
             let mut bytes = vec![0; usize::from(stream.read_u16().await?)];
             stream.read_exact(&mut bytes).await?;
-            answer(bytes, id).ok_or_else(|| io::Error::other("what it says over TCP is no answer"))
+            answer(bytes, id).ok_or_else(|| io::Error::other("invalid response over TCP"))
         });
         self.believed(exchanged.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())), &transaction)
     }
 
     fn signed(
         &self,
-        what: impl Fn(u16) -> Result<Unsigned, PushError>,
+        build_request: impl Fn(u16) -> Result<Unsigned, PushError>,
     ) -> Result<(Vec<u8>, ClientTransaction<&Key>, u16), Unanswered> {
         static NEXT: AtomicU16 = AtomicU16::new(0);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
-        let mut message = what(id).map_err(|_| Unanswered::TooLong)?;
+        let mut message = build_request(id).map_err(|_| Unanswered::TooLong)?;
         let transaction = ClientTransaction::request(&self.key, &mut message, Time48::now())
             .map_err(|_| Unanswered::TooLong)?;
         Ok((message.finish(), transaction, id))
@@ -152,20 +154,20 @@ impl Server {
 
     fn believed(
         &self,
-        answer: io::Result<Answer>,
+        response: io::Result<Answer>,
         transaction: &ClientTransaction<&Key>,
     ) -> Result<io::Result<Answer>, Unanswered> {
-        let mut answer = match answer {
-            Ok(answer) => answer,
+        let mut response = match response {
+            Ok(response) => response,
             Err(error) => return Ok(Err(error)),
         };
         let (server, key) = (self.address, self.key.name().to_string());
-        let (code, now) = (answer.header().rcode().to_string(), Time48::now());
-        // Taken before the signature is checked, and used for the words of an error alone: BIND signs the
-        // answer by which it complains of the time in a way of its own.
-        let their_clock = their_clock(&answer);
-        Err(match transaction.answer(&mut answer, now) {
-            Ok(()) => return Ok(Ok(answer)),
+        let (code, now) = (response.header().rcode().to_string(), Time48::now());
+        // Read before the signature is verified, and used only for the error message: BIND signs its BADTIME
+        // responses in a non-standard way.
+        let their_clock = their_clock(&response);
+        Err(match transaction.answer(&mut response, now) {
+            Ok(()) => return Ok(Ok(response)),
             Err(error)
                 if let Some(theirs) = their_clock
                     && (theirs.complained || matches!(error, ValidationError::BadTime)) =>
@@ -179,27 +181,27 @@ impl Server {
     }
 }
 
-/// What was received, if it is the answer to the message of this number.
+/// Parses `bytes` if they are the response to the request with this ID.
 fn answer(bytes: Vec<u8>, id: u16) -> Option<Answer> {
-    let answer = Answer::from_octets(bytes).ok()?;
-    (answer.header().qr() && answer.header().id() == id).then_some(answer)
+    let response = Answer::from_octets(bytes).ok()?;
+    (response.header().qr() && response.header().id() == id).then_some(response)
 }
 
-/// What a server's clock shows, as its answer says.
+/// The server's time, according to its response.
 struct TheirClock {
     seconds: u64,
-    /// Whether it refused the question for its time.
+    /// Whether the server rejected the request with BADTIME.
     complained: bool,
 }
 
-fn their_clock(answer: &Answer) -> Option<TheirClock> {
-    let mut records = answer.additional().ok()?.flatten();
+fn their_clock(response: &Answer) -> Option<TheirClock> {
+    let mut records = response.additional().ok()?.flatten();
     let last = records.find(|record| record.rtype() == Rtype::TSIG)?;
     let record = last.to_record::<domain::rdata::Tsig<_, _>>().ok()??;
-    let said = record.data();
-    Some(match (said.error(), said.other_time()) {
+    let tsig = record.data();
+    Some(match (tsig.error(), tsig.other_time()) {
         (TsigRcode::BADTIME, Some(time)) => TheirClock { seconds: seconds(time), complained: true },
-        _ => TheirClock { seconds: seconds(said.time_signed()), complained: false },
+        _ => TheirClock { seconds: seconds(tsig.time_signed()), complained: false },
     })
 }
 

@@ -1,8 +1,8 @@
-//! The key that updates are signed with: a file as BIND's `tsig-keygen` writes it.
+//! Reads the TSIG key that signs updates, from a file in the format of BIND's `tsig-keygen`.
 //!
-//! That file holds the key's name and algorithm beside the secret, and the server reads the very same one:
-//! so there is nothing that could be typed differently in two places. As with a key of ssh, a file that
-//! others may read is refused. What it holds is never printed, nor is any part of it.
+//! The file contains the key's name, algorithm and secret, and the server reads the same file, so the two sides cannot
+//! be configured differently. As with an SSH key, a file that other users can read is rejected. No part of its content
+//! is ever printed.
 
 use domain::tsig::{Algorithm, Key, KeyName};
 use domain::utils::base64;
@@ -11,47 +11,47 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// A key file is some 100 bytes.
+/// A key file has about 100 bytes.
 const FILE_MAX_BYTES: u64 = 16 << 10;
 
-/// RFC 8945 asks for a secret as long as the digest; half of the shortest one is what it tolerates.
+/// RFC 8945 recommends a secret as long as the digest, and tolerates half of the shortest digest.
 const SECRET_MIN_BYTES: usize = 16;
 
-/// Why there is no key.
+/// The reason why a key cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeyError {
-    #[error("cannot read the key {}: {source}; `tsig-keygen NAME > {}` makes one", path.display(), path.display())]
+    #[error("cannot read the key file {path}: {source}; create one with `tsig-keygen NAME > {path}`")]
     Unreadable {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("others than root may read the key {} (mode {mode:04o}); `chmod 600 {}`", path.display(), path.display())]
+    #[error("the key file {path} is accessible to other users (mode {mode:04o}); run `chmod 600 {path}`")]
     Open { path: PathBuf, mode: u32 },
-    #[error("the key {} belongs to user {owner}; `chown root {}`", path.display(), path.display())]
+    #[error("the key file {path} is owned by user {owner}; run `chown root {path}`")]
     Foreign { path: PathBuf, owner: u32 },
-    #[error("{} holds no key as `tsig-keygen` writes it: {why}", path.display())]
+    #[error("{path} is not a key file in `tsig-keygen` format: {why}")]
     Malformed { path: PathBuf, why: &'static str },
 }
 
-/// The key in that file.
+/// Reads the key from `path`, after checking the file's owner and mode.
 pub(super) fn read(path: &Path) -> Result<Key, KeyError> {
     let unreadable = |source| KeyError::Unreadable { path: path.to_owned(), source };
     let file = File::open(path).map_err(unreadable)?;
-    let about = file.metadata().map_err(unreadable)?;
-    let mode = about.mode() & 0o7777;
+    let metadata = file.metadata().map_err(unreadable)?;
+    let mode = metadata.mode() & 0o7777;
     if mode & 0o077 != 0 {
         return Err(KeyError::Open { path: path.to_owned(), mode });
     }
-    if about.uid() != 0 && about.uid() != rustix::process::geteuid().as_raw() {
-        return Err(KeyError::Foreign { path: path.to_owned(), owner: about.uid() });
+    if metadata.uid() != 0 && metadata.uid() != rustix::process::geteuid().as_raw() {
+        return Err(KeyError::Foreign { path: path.to_owned(), owner: metadata.uid() });
     }
     let mut text = String::new();
     file.take(FILE_MAX_BYTES).read_to_string(&mut text).map_err(unreadable)?;
     parse(&text).map_err(|why| KeyError::Malformed { path: path.to_owned(), why })
 }
 
-/// `key "NAME" { algorithm ALGORITHM; secret "BASE64"; };`, with comments anywhere.
+/// Parses `key "NAME" { algorithm ALGORITHM; secret "BASE64"; };`. Comments are allowed anywhere.
 fn parse(text: &str) -> Result<Key, &'static str> {
     let words = words(text)?;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -65,25 +65,25 @@ fn parse(text: &str) -> Result<Key, &'static str> {
             [] => {}
             ["algorithm", value] => algorithm = Some(*value),
             ["secret", value] => secret = Some(*value),
-            _ => return Err("in its brackets, expected `algorithm …;` and `secret …;`"),
+            _ => return Err("expected only `algorithm …;` and `secret …;` between the braces"),
         }
     }
-    let algorithm = match algorithm.ok_or("it has no `algorithm`")?.to_ascii_lowercase().as_str() {
+    let algorithm = match algorithm.ok_or("`algorithm` is missing")?.to_ascii_lowercase().as_str() {
         "hmac-sha256" => Algorithm::Sha256,
         "hmac-sha384" => Algorithm::Sha384,
         "hmac-sha512" => Algorithm::Sha512,
-        _ => return Err("its algorithm is none of hmac-sha256, hmac-sha384 and hmac-sha512"),
+        _ => return Err("the algorithm must be hmac-sha256, hmac-sha384 or hmac-sha512"),
     };
-    let secret: Vec<u8> = base64::decode(secret.ok_or("it has no `secret`")?)
-        .map_err(|_| "its secret is not written in base64")?;
+    let secret: Vec<u8> = base64::decode(secret.ok_or("`secret` is missing")?)
+        .map_err(|_| "the secret is not valid base64")?;
     if secret.len() < SECRET_MIN_BYTES {
-        return Err("its secret is shorter than 16 bytes");
+        return Err("the secret is shorter than 16 bytes");
     }
-    let name: KeyName = name.parse().map_err(|_| "its name is no name as DNS has them")?;
-    Key::new(algorithm, &secret, name, None, None).map_err(|_| "its secret cannot be used")
+    let name: KeyName = name.parse().map_err(|_| "the key name is not a valid DNS name")?;
+    Key::new(algorithm, &secret, name, None, None).map_err(|_| "the secret cannot be used")
 }
 
-/// Words, brackets and semicolons; quotes are taken off, comments left out.
+/// Splits the text into words, braces and semicolons. Removes quotes and comments.
 fn words(text: &str) -> Result<Vec<String>, &'static str> {
     let (mut words, mut rest) = (Vec::new(), text.trim_start());
     while let Some(first) = rest.chars().next() {
@@ -91,9 +91,9 @@ fn words(text: &str) -> Result<Vec<String>, &'static str> {
         if first == '#' || rest.starts_with("//") {
             rest = rest.split_once('\n').map_or("", |(_, rest)| rest);
         } else if rest.starts_with("/*") {
-            rest = until("*/", "a comment has no end")?;
+            rest = until("*/", "unterminated comment")?;
         } else if first == '"' {
-            let (word, after) = rest[1..].split_once('"').ok_or("a quotation mark has no partner")?;
+            let (word, after) = rest[1..].split_once('"').ok_or("unterminated string")?;
             words.push(word.to_owned());
             rest = after;
         } else if matches!(first, '{' | '}' | ';') {
@@ -134,15 +134,15 @@ mod tests {
         let cases = [
             (String::new(), "expected one `key"),
             (SECRET.to_owned(), "expected one `key"),
-            (with(&format!("secret {SECRET};")), "no `algorithm`"),
-            (with("algorithm hmac-sha256;"), "no `secret`"),
-            (with(&format!("algorithm hmac-md5; secret {SECRET};")), "none of hmac-sha256"),
+            (with(&format!("secret {SECRET};")), "`algorithm` is missing"),
+            (with("algorithm hmac-sha256;"), "`secret` is missing"),
+            (with(&format!("algorithm hmac-md5; secret {SECRET};")), "must be hmac-sha256"),
             (with("algorithm hmac-sha256; secret \"?\";"), "base64"),
             (with("algorithm hmac-sha256; secret \"c2hvcnQ=\";"), "shorter than 16"),
-            (with(&format!("algorithm hmac-sha256; secret {SECRET}; more a;")), "in its brackets"),
-            (format!("key a..b {{ algorithm hmac-sha256; secret {SECRET}; }};"), "no name as DNS"),
-            ("key \"k".to_owned(), "no partner"),
-            ("/* key".to_owned(), "no end"),
+            (with(&format!("algorithm hmac-sha256; secret {SECRET}; more a;")), "between the braces"),
+            (format!("key a..b {{ algorithm hmac-sha256; secret {SECRET}; }};"), "not a valid DNS name"),
+            ("key \"k".to_owned(), "unterminated string"),
+            ("/* key".to_owned(), "unterminated comment"),
         ];
         for (text, expected) in cases {
             let why = parse(&text).unwrap_err();
@@ -152,8 +152,8 @@ mod tests {
 
     #[test]
     fn a_key_that_others_may_read_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("dns.key");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("dns.key");
         assert!(read(&path).unwrap_err().to_string().contains("tsig-keygen"));
         std::fs::write(&path, format!("key k {{ algorithm hmac-sha256; secret {SECRET}; }};")).unwrap();
         for (mode, good) in [(0o644, false), (0o640, false), (0o604, false), (0o600, true), (0o400, true)] {

@@ -1,4 +1,4 @@
-//! DNS messages: updates, queries and their answers.
+//! Builds DNS updates and queries, and parses the responses.
 
 use domain::base::iana::{Class, Opcode, Rtype};
 use domain::base::message_builder::{AdditionalBuilder, PushError};
@@ -7,16 +7,16 @@ use domain::base::{Message, MessageBuilder, Name, ToName, Ttl};
 use domain::rdata::{A, Aaaa, Cname, Soa};
 use std::net::IpAddr;
 
-/// A name, as DNS has it.
+/// A domain name.
 pub(super) type DnsName = Name<Vec<u8>>;
 
-/// A message that is still to be signed.
+/// A request that has not been signed yet.
 pub(super) type Unsigned = AdditionalBuilder<Vec<u8>>;
 
-/// An answer.
+/// A DNS response.
 pub(super) type Answer = Message<Vec<u8>>;
 
-/// The type of record that holds such an address.
+/// Returns the record type (A or AAAA) for `address`.
 pub(super) fn rtype(address: IpAddr) -> Rtype {
     match address {
         IpAddr::V4(_) => Rtype::A,
@@ -24,7 +24,7 @@ pub(super) fn rtype(address: IpAddr) -> Rtype {
     }
 }
 
-/// What the server has under this name.
+/// Builds a query for the records of `name`.
 pub(super) fn question(id: u16, name: &DnsName, rtype: Rtype) -> Result<Unsigned, PushError> {
     let mut message = MessageBuilder::new_vec();
     message.header_mut().set_id(id);
@@ -33,7 +33,7 @@ pub(super) fn question(id: u16, name: &DnsName, rtype: Rtype) -> Result<Unsigned
     Ok(message.additional())
 }
 
-/// What a name is to point to from now on.
+/// An update that sets the address of a name.
 pub(super) struct Replacement<'a> {
     pub(super) zone: &'a DnsName,
     pub(super) name: &'a DnsName,
@@ -42,11 +42,10 @@ pub(super) struct Replacement<'a> {
 }
 
 impl Replacement<'_> {
-    /// All records of the name that hold such addresses are taken away, and this one is put in their
-    /// place: both, or nothing. Where the name is an alias, nothing: a server would leave out the new
-    /// record without a word.
+    /// Builds an update that atomically replaces all of the name's records of this address family. It has the
+    /// prerequisite that the name is not an alias, because a server would then silently ignore the new record.
     pub(super) fn message(&self, id: u16) -> Result<Unsigned, PushError> {
-        let nothing =
+        let empty_rdata =
             |rtype| UnknownRecordData::from_octets(rtype, [0_u8; 0]).map_err(|_| PushError::ShortBuf);
         let mut message = MessageBuilder::new_vec();
         message.header_mut().set_id(id);
@@ -54,9 +53,9 @@ impl Replacement<'_> {
         let mut zone = message.question();
         zone.push((self.zone, Rtype::SOA, Class::IN))?;
         let mut prerequisites = zone.answer();
-        prerequisites.push((self.name, Class::NONE, Ttl::ZERO, nothing(Rtype::CNAME)?))?;
+        prerequisites.push((self.name, Class::NONE, Ttl::ZERO, empty_rdata(Rtype::CNAME)?))?;
         let mut updates = prerequisites.authority();
-        updates.push((self.name, Class::ANY, Ttl::ZERO, nothing(rtype(self.address))?))?;
+        updates.push((self.name, Class::ANY, Ttl::ZERO, empty_rdata(rtype(self.address))?))?;
         match self.address {
             IpAddr::V4(address) => updates.push((self.name, Class::IN, self.ttl, A::new(address)))?,
             IpAddr::V6(address) => updates.push((self.name, Class::IN, self.ttl, Aaaa::new(address)))?,
@@ -65,18 +64,18 @@ impl Replacement<'_> {
     }
 }
 
-/// The zone that a name is in, from the answer to the question for its SOA record.
-pub(super) fn zone(answer: &Answer) -> Option<DnsName> {
-    // Of the zone's own name it is the answer, of any other it stands beside the word that there is none.
-    [answer.answer(), answer.authority()].into_iter().flatten().find_map(|section| {
+/// Extracts the zone of a name from the response to an SOA query.
+pub(super) fn zone(response: &Answer) -> Option<DnsName> {
+    // The SOA record is in the answer section for the zone apex, and in the authority section for any other name.
+    [response.answer(), response.authority()].into_iter().flatten().find_map(|section| {
         let soa = section.limit_to::<Soa<_>>().flatten().next()?;
         Some(soa.owner().to_name())
     })
 }
 
-/// The addresses that a name has, in order; or the name that it is an alias of.
-pub(super) fn addresses(answer: &Answer) -> Result<Vec<IpAddr>, String> {
-    let Ok(section) = answer.answer() else { return Ok(Vec::new()) };
+/// Returns the sorted addresses in a response. The error is the target of a CNAME record.
+pub(super) fn addresses(response: &Answer) -> Result<Vec<IpAddr>, String> {
+    let Ok(section) = response.answer() else { return Ok(Vec::new()) };
     if let Some(alias) = section.limit_to::<Cname<_>>().flatten().next() {
         return Err(alias.data().cname().to_string());
     }
@@ -110,10 +109,10 @@ mod tests {
 
     #[test]
     fn an_answer_that_is_not_whole_holds_nothing() {
-        // A header that promises records, and none of them.
+        // A header that announces three records, followed by none.
         let mut bytes = vec![0_u8; 12];
         bytes[7] = 3;
-        let answer = Answer::from_octets(bytes).unwrap();
-        assert_eq!((addresses(&answer), zone(&answer)), (Ok(Vec::new()), None));
+        let response = Answer::from_octets(bytes).unwrap();
+        assert_eq!((addresses(&response), zone(&response)), (Ok(Vec::new()), None));
     }
 }

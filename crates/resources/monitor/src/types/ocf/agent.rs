@@ -1,4 +1,4 @@
-//! An agent as a resource type, and what it runs as resources.
+//! Implements a resource type and its resources by running an OCF agent.
 
 use super::catalogue::{Catalogue, Named};
 use super::clones;
@@ -18,14 +18,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// What all agents of a monitor share.
+/// State that is shared by all agents of a monitor.
 pub(super) struct Shared {
     pub(super) catalogue: Catalogue,
-    /// The tools that agents call, from the first resource on.
+    /// The server for the emulated tools, started when the first resource is opened.
     pub(super) tools: OnceLock<Option<Tools>>,
 }
 
-/// A type.
+/// The resource type of one agent.
 pub(super) struct Agent {
     pub(super) named: Named,
     pub(super) shared: Arc<Shared>,
@@ -44,7 +44,7 @@ impl ResourceType for Agent {
         self.shared.tools.get_or_init(|| {
             let started = Tools::start(context, &self.shared.catalogue.surroundings().tools);
             started
-                .map_err(|error| tracing::error!(%error, "agents that call a cluster's tools will fail"))
+                .map_err(|error| tracing::error!(%error, "agents that call Pacemaker tools will fail"))
                 .ok()
         });
         Ok(Arc::new(Instantiated {
@@ -62,7 +62,7 @@ struct Instantiated {
     shared: Arc<Shared>,
     instance: Instance,
     context: Arc<MonitorContext>,
-    /// Which of the agent's levels, the deepest first, found it well.
+    /// Index into the agent's check levels (deepest first) of the level that has succeeded.
     seen_well: Mutex<Option<usize>>,
 }
 
@@ -88,20 +88,19 @@ impl Instantiated {
         AgentInstance { instance: &self.instance, node: &place.node, run_dir: &place.run_dir, clone: &[] }
     }
 
-    /// What holds together all that is started for it, where there are such things.
+    /// Returns the cgroup for all processes of the resource, or `None` if cgroups are unavailable.
     fn cgroup(&self) -> Result<Option<Cgroup>, Outcome> {
-        let folder = self.context.place.cgroup.as_ref();
-        let cgroup = folder.map(|folder| Cgroup::below(folder, &self.instance.id.file_name())).transpose();
+        let dir = self.context.place.cgroup.as_ref();
+        let cgroup = dir.map(|dir| Cgroup::below(dir, &self.instance.id.file_name())).transpose();
         cgroup.map_err(|error| Outcome::failed(Failure::Permission, error.to_string()))
     }
 
-    /// What the agent says of itself; nothing if it does not say it properly, which stops nobody from
-    /// using it.
+    /// Returns the agent's metadata, or `None` if it is invalid. Invalid metadata does not prevent using the agent.
     async fn metadata(&self) -> Option<Arc<Metadata>> {
         self.shared.catalogue.metadata(&self.named).await.ok()
     }
 
-    /// An action of the agent, for this verb.
+    /// Runs the agent action that corresponds to the request's verb.
     async fn act(&self, request: &Request) -> Outcome {
         let verb = request.verb;
         let metadata = self.metadata().await;
@@ -113,7 +112,7 @@ impl Instantiated {
         let promotable = metadata.as_ref().is_some_and(|known| known.description.promotable);
         let checks = self.instance.checks;
         match verb {
-            // An interval of zero would say that it is a probe.
+            // An interval of zero would indicate a probe.
             Verb::LooksAlive => self.run(request, action, 0, checks.looks_alive_ms.max(1), promotable).await,
             Verb::IsAlive => {
                 let levels = metadata.map_or_else(|| vec![0], |known| known.levels.clone());
@@ -123,12 +122,12 @@ impl Instantiated {
         }
     }
 
-    /// A look at the deepest level at which the resource was ever seen well.
+    /// Runs `monitor` at the deepest check level that has ever succeeded for the resource.
     ///
-    /// Deeper levels want parameters that nobody has to give: without them nginx, for one, says of a
-    /// healthy server that it is wrongly configured (30) or failed (20). So the failure of a level that
-    /// was never good is not believed while a lower level is; from then on it is left out. Once a level
-    /// was good, its failures count.
+    /// Deeper levels need optional parameters. Without them, the nginx agent, for example, reports a healthy server as
+    /// misconfigured (level 30) or failed (level 20). A failure at a level that has never succeeded is therefore
+    /// ignored if a lower level succeeds, and that level is skipped from then on. Once a level has succeeded, its
+    /// failures count.
     async fn look_deep(&self, request: &Request, levels: &[u32], promotable: bool) -> Outcome {
         let interval_ms = self.instance.checks.is_alive_ms.max(1);
         let until = tokio::time::Instant::now() + request.deadline;
@@ -140,7 +139,7 @@ impl Instantiated {
             let level = levels.get(at).copied().unwrap_or(0);
             let last = proven || level == 0;
             let left = until.saturating_duration_since(tokio::time::Instant::now());
-            // One that hangs leaves time for the next.
+            // Leave time for the next level in case this one hangs.
             let request = Request { deadline: if last { left } else { left / 2 }, ..request.clone() };
             let outcome = self.run(&request, "monitor", level, interval_ms, promotable).await;
             if outcome.is_good() {
@@ -161,12 +160,12 @@ impl Instantiated {
         interval_ms: u64,
         promotable: bool,
     ) -> Outcome {
-        let surroundings = self.shared.catalogue.surroundings();
+        let paths = self.shared.catalogue.surroundings();
         if let Some(why) = unfit(request.arguments.iter().map(|(name, value)| (name, value.clone()))) {
             return Outcome::failed(Failure::NotConfigured, why);
         }
         let runs = tools::runs(&self.context.place.run_dir);
-        if let Err(why) = make_folders(&surroundings.state, &runs) {
+        if let Err(why) = make_folders(&paths.state, &runs) {
             return why;
         }
         let cgroup = match self.cgroup() {
@@ -185,12 +184,12 @@ impl Instantiated {
             of: Some(AgentInstance { clone: &clone, ..self.agent_instance() }),
         };
         let job = Job {
-            environment: surroundings.environment(&self.named, &call),
+            environment: paths.environment(&self.named, &call),
             cgroup: cgroup.clone(),
             record: Some(runs.join(self.instance.id.file_name())),
             ..Job::new(&self.named.file).arg(action)
         };
-        // A little earlier than the caller's deadline, so that what the agent said is told.
+        // Time out slightly before the caller's deadline, so that the agent's output can be reported.
         let earlier = deadline.saturating_sub((deadline / 10).min(Duration::from_millis(50)));
         let outcome = match process::run(&job, earlier).await {
             Ok(ended) => code::outcome(request.verb, action, promotable, &ended),
@@ -198,13 +197,13 @@ impl Instantiated {
             Err(error) => Outcome::failed(Failure::Generic, error.to_string()),
         };
         if let (Verb::Offline, true, Some(cgroup)) = (request.verb, outcome.is_good(), cgroup) {
-            // As long as somebody is in it, it stays.
+            // Removal fails while the cgroup still contains processes.
             let _ = cgroup.remove();
         }
         outcome
     }
 
-    /// Ours first: an agent sees no parameter that it does not know, and seldom says which is wrong.
+    /// Checks the parameters against the metadata first: agents ignore unknown ones and rarely name an invalid one.
     async fn validate(&self, request: &Request) -> Outcome {
         let metadata = match self.shared.catalogue.metadata(&self.named).await {
             Ok(metadata) => metadata,
@@ -221,43 +220,42 @@ impl Instantiated {
         }
     }
 
-    /// No agent is asked to end anything any more: everything that was started for the resource is
-    /// killed. Done, if a look then says that it does not run; an address or a mount outlives that, and
-    /// the one who asked has to take the node instead.
+    /// Kills all processes of the resource without running `stop`. Succeeds if a probe then reports "not running".
+    /// An address or a mount survives the kill; the caller must then fence the node instead.
     async fn terminate(&self, request: &Request) -> Outcome {
-        // The rest is for the look.
-        let at_most = request.deadline / 2;
+        // The other half is for the probe.
+        let time_limit = request.deadline / 2;
         let cgroup = match self.cgroup() {
             Ok(cgroup) => cgroup,
             Err(why) => return why,
         };
         let gone = match &cgroup {
-            Some(cgroup) => cgroup.kill(at_most).await,
-            None => self.kill_marked(at_most).await,
+            Some(cgroup) => cgroup.kill(time_limit).await,
+            None => self.kill_marked(time_limit).await,
         };
         if !gone {
-            let text = format!("some of its processes survived being killed for {} ms", at_most.as_millis());
+            let text = format!("some processes were still running {} after SIGKILL", model::HumanDuration(time_limit));
             return Outcome::failed(Failure::Generic, text);
         }
-        let look = Request { verb: Verb::Probe, deadline: at_most, arguments: BTreeMap::new() };
-        let found = self.act(&look).await;
+        let probe = Request { verb: Verb::Probe, deadline: time_limit, arguments: BTreeMap::new() };
+        let found = self.act(&probe).await;
         if let Some(cgroup) = cgroup {
-            // As long as somebody is in it, it stays.
+            // Removal fails while the cgroup still contains processes.
             let _ = cgroup.remove();
         }
         match found.verdict {
             Verdict::NotRunning => Outcome::done(),
             Verdict::Running { .. } => {
-                let text = "all its processes were killed, and its agent says that it still runs";
+                let text = "all processes were killed, but the agent reports that the resource is still running";
                 Outcome::failed(Failure::Generic, text).with_output(&found.output)
             }
             _ => found,
         }
     }
 
-    async fn kill_marked(&self, at_most: Duration) -> bool {
-        let (mark, until) = (mark(self.agent_instance()), tokio::time::Instant::now() + at_most);
-        // Whoever forks meanwhile is met the next time.
+    async fn kill_marked(&self, time_limit: Duration) -> bool {
+        let (mark, until) = (mark(self.agent_instance()), tokio::time::Instant::now() + time_limit);
+        // Processes that are forked in the meantime are killed in the next iteration.
         while mark.signal(Signal::KILL) > 0 {
             if tokio::time::Instant::now() >= until {
                 return false;
@@ -268,13 +266,13 @@ impl Instantiated {
     }
 }
 
-/// The folder in which agents keep their state, and the one that says which of them run. Agents fail in odd
-/// ways without the first, and it is gone after each restart of the machine. As Debian makes it: whoever
-/// has a file in it is the only one to remove it.
+/// Creates the agents' state directory and the directory that records running agents. Agents fail in obscure ways
+/// without the former, and it does not survive a reboot. As in Debian, it has the sticky bit, so that only the owner
+/// of a file can remove it.
 fn make_folders(state: &Path, runs: &Path) -> Result<(), Outcome> {
-    let make = |folder: &Path, mode| {
-        std::fs::DirBuilder::new().recursive(true).mode(mode).create(folder).map_err(|error| {
-            let text = format!("cannot make {}, which agents need: {error}", folder.display());
+    let make = |dir: &Path, mode| {
+        std::fs::DirBuilder::new().recursive(true).mode(mode).create(dir).map_err(|error| {
+            let text = format!("cannot create the directory {}, which agents need: {error}", dir.display());
             Outcome::failed(Failure::Permission, text)
         })
     };
@@ -282,7 +280,7 @@ fn make_folders(state: &Path, runs: &Path) -> Result<(), Outcome> {
     make(runs, 0o700)
 }
 
-/// The action of an agent for this verb; nothing, if there is none.
+/// Returns the agent action for `verb`, if there is one.
 fn action(verb: Verb, metadata: Option<&Metadata>) -> Option<&'static str> {
     Some(match verb {
         Verb::Online => "start",
@@ -293,7 +291,7 @@ fn action(verb: Verb, metadata: Option<&Metadata>) -> Option<&'static str> {
         Verb::Notify => "notify",
         Verb::MigrateTo => "migrate_to",
         Verb::MigrateFrom => "migrate_from",
-        // In 1.0 `reload` meant what `reload-agent` does; in 1.1 it is for the service's own files.
+        // In OCF 1.0, `reload` meant what `reload-agent` means now; in 1.1 it reloads the service's own files.
         Verb::Reload if metadata.is_some_and(|known| known.has("reload-agent")) => "reload-agent",
         Verb::Reload => "reload",
         Verb::Validate => "validate-all",

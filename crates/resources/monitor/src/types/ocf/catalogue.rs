@@ -1,8 +1,8 @@
 //! The agents of this machine, with their metadata.
 //!
-//! Listing reads folders and runs nothing. What an agent says is asked once, and again only when its file
-//! has changed. One that does not say it properly is asked again after a while: a program that it needs
-//! even for that may have been installed.
+//! Listing only reads directories and runs no agent. Metadata is fetched once and cached until the agent's file
+//! changes. A failure is retried after a delay, because a program that the agent needs even for `meta-data` may have
+//! been installed in the meantime.
 
 use super::environment::{Call, Surroundings};
 use super::metadata::{METADATA_MAX_BYTES, Metadata};
@@ -17,19 +17,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
-/// An agent that is slow to print a text is broken. The slowest known takes half a second.
+/// An agent that takes longer to print its metadata is broken. The slowest known agent takes half a second.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// So often a broken agent is asked again.
+/// Time for which a failure to fetch metadata is cached.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// Where agents are: `PROVIDER/AGENT` below a folder.
+/// The installed agents, at `resource.d/PROVIDER/AGENT` below the OCF root.
 #[derive(Debug)]
 pub(super) struct Catalogue {
     surroundings: Surroundings,
-    /// How long an agent may take.
+    /// Timeout of the `meta-data` action.
     deadline: Duration,
-    /// What is known of each agent's file. Whoever asks first holds the inner lock while the agent
-    /// answers, so that it is asked once, however many want to know.
+    /// Cached metadata by agent file. The first caller holds the inner lock while the agent runs, so that concurrent
+    /// callers run it only once.
     known: Mutex<BTreeMap<PathBuf, Arc<tokio::sync::Mutex<Option<CachedMetadata>>>>>,
 }
 
@@ -40,7 +40,7 @@ struct CachedMetadata {
     said: Result<Arc<Metadata>, String>,
 }
 
-/// An agent's name, in parts, and its file.
+/// The type name, provider, name and executable of an agent.
 #[derive(Debug, Clone)]
 pub(super) struct Named {
     pub(super) kind: TypeName,
@@ -62,11 +62,11 @@ impl Catalogue {
         self.surroundings.ocf_root.join("resource.d")
     }
 
-    /// All agents, by name. A file whose name is no name of a type is none.
+    /// Lists all agents, sorted by name. Skips files whose names do not form a valid type name.
     pub(super) fn list(&self) -> Vec<Named> {
-        let folder = self.folder();
-        let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
-        let names = entries(&folder).flat_map(|provider| {
+        let dir = self.folder();
+        let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
+        let names = entries(&dir).flat_map(|provider| {
             let agents = entries(&provider.path());
             agents.filter_map(move |agent| {
                 let (provider, agent) = (provider.file_name(), agent.file_name());
@@ -78,14 +78,14 @@ impl Catalogue {
         found
     }
 
-    /// The agent of this name, if there is a program for it.
+    /// Finds the agent of this type, if its file is executable.
     pub(super) fn find(&self, kind: &TypeName) -> Option<Named> {
-        // The parts of a type's name can be parts of a path: no slash, and no dot at their beginning.
+        // The parts of a type name are safe path components: they contain no slash and do not start with a dot.
         let (provider, agent) = kind.as_str().strip_prefix("ocf:")?.split_once(':')?;
         let file = self.folder().join(provider).join(agent);
         let found = fs::metadata(&file).ok()?;
-        let runs = found.is_file() && found.permissions().mode() & 0o111 != 0;
-        runs.then(|| Named {
+        let is_executable = found.is_file() && found.permissions().mode() & 0o111 != 0;
+        is_executable.then(|| Named {
             kind: kind.clone(),
             provider: provider.to_owned(),
             agent: agent.to_owned(),
@@ -93,27 +93,27 @@ impl Catalogue {
         })
     }
 
-    /// What this agent says of itself.
+    /// Returns the agent's metadata, from the cache if possible.
     ///
     /// # Errors
-    /// Why that is not known.
+    /// Returns a message if the agent cannot be run or its metadata is invalid.
     pub(super) async fn metadata(&self, named: &Named) -> Result<Arc<Metadata>, String> {
         let found = fs::metadata(&named.file).and_then(|found| Ok((found.modified()?, found.len())));
-        let file = found.map_err(|error| format!("cannot look at {}: {error}", named.file.display()))?;
-        let place = {
+        let file = found.map_err(|error| format!("cannot stat {}: {error}", named.file.display()))?;
+        let cache_entry = {
             let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
             known.entry(named.file.clone()).or_default().clone()
         };
-        let mut place = place.lock().await;
-        if let Some(known) = &*place
+        let mut cache_entry = cache_entry.lock().await;
+        if let Some(known) = &*cache_entry
             && known.file == file
             && (known.said.is_ok() || known.asked.elapsed() < AGAIN)
         {
             return known.said.clone();
         }
-        let said = self.ask(named).await.map(Arc::new);
-        *place = Some(CachedMetadata { file, asked: Instant::now(), said: said.clone() });
-        said
+        let result = self.ask(named).await.map(Arc::new);
+        *cache_entry = Some(CachedMetadata { file, asked: Instant::now(), said: result.clone() });
+        result
     }
 
     async fn ask(&self, named: &Named) -> Result<Metadata, String> {
@@ -125,28 +125,28 @@ impl Catalogue {
         };
         let ended = process::run(&job, self.deadline).await.map_err(|error| error.to_string())?;
         let why = match ended.how {
-            RunEnd::Exited(0) if ended.overflowed => format!("it is longer than {METADATA_MAX_BYTES} bytes"),
+            RunEnd::Exited(0) if ended.overflowed => format!("the output exceeds {METADATA_MAX_BYTES} bytes"),
             RunEnd::Exited(0) => match Metadata::read(named.kind.as_str(), &ended.output) {
                 Ok(mut metadata) => {
-                    // One that cannot be read is a program, and those are not read.
+                    // An unreadable agent cannot be a script, and only scripts are scanned.
                     metadata.description.unanswered =
                         questions::unanswered(&fs::read(&named.file).unwrap_or_default());
                     return Ok(metadata);
                 }
                 Err(why) => why,
             },
-            RunEnd::Exited(code) => format!("the agent exited with {code}"),
-            RunEnd::Signalled(signal) => format!("the agent ended by signal {signal}"),
-            RunEnd::TimedOut => format!("the agent took longer than {:?}", self.deadline),
+            RunEnd::Exited(code) => format!("the agent exited with code {code}"),
+            RunEnd::Signalled(signal) => format!("the agent was killed by signal {signal}"),
+            RunEnd::TimedOut => format!("the agent timed out after {}", model::HumanDuration(self.deadline)),
         };
-        let said = ended.errors.lines().rev().find(|line| !line.trim().is_empty()).map(|line| {
+        let stderr_note = ended.errors.lines().rev().find(|line| !line.trim().is_empty()).map(|line| {
             let shown: String = line.chars().filter(|c| !c.is_control()).take(300).collect();
-            format!("; it said: {shown}")
+            format!(" (stderr: {shown})")
         });
         Err(format!(
-            "the metadata of {} cannot be used: {why}{}. See `{} meta-data`",
+            "the metadata of {} cannot be used: {why}{}; check the output of `{} meta-data`",
             named.kind,
-            said.unwrap_or_default(),
+            stderr_note.unwrap_or_default(),
             named.file.display()
         ))
     }
@@ -163,12 +163,12 @@ mod tests {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, "#!/bin/sh\nexec yes\n").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
-        let folder = || root.path().to_owned();
-        let surroundings = Surroundings { ocf_root: folder(), state: folder(), tools: folder() };
+        let dir = || root.path().to_owned();
+        let surroundings = Surroundings { ocf_root: dir(), state: dir(), tools: dir() };
         let deadline = Duration::from_millis(100);
         let catalogue = Catalogue { deadline, ..Catalogue::new(surroundings) };
         let named = catalogue.find(&"ocf:test:hangs".parse().unwrap()).unwrap();
         let why = catalogue.metadata(&named).await.unwrap_err();
-        assert!(why.contains("the agent took longer than 100ms"), "{why}");
+        assert!(why.contains("the agent timed out after 100 ms"), "{why}");
     }
 }

@@ -1,24 +1,24 @@
-//! What Pacemaker tells agents of the clone that their resource belongs to, in its words: `clone-max`, `notify` and so on.
+//! The clone meta attributes that Pacemaker passes to agents: `clone-max`, `notify` and so on.
 //!
-//! Agents of databases and of DRBD refuse to start without some of it. What the file sets itself (`CRM_meta_…`) holds.
+//! Database and DRBD agents refuse to start without some of them. `CRM_meta_…` parameters in the cluster configuration
+//! take precedence.
 
 use resource_api::{Cluster, ResourceId};
 
-/// Names, as in a variable of the environment (`OCF_RESKEY_CRM_meta_NAME`), and values; none for a resource of which one
-/// copy runs.
+/// Returns the names, as in `OCF_RESKEY_CRM_meta_NAME`, and the values. Empty if the resource is not a clone.
 pub(super) fn meta(cluster: &Cluster, id: &ResourceId, node: &str) -> Vec<(&'static str, String)> {
-    let Some(copies) = cluster.clones.get(&id.group) else { return Vec::new() };
-    let place = cluster.nodes.iter().position(|one| one.name == node).unwrap_or(0);
-    let mut all = vec![
-        ("clone", place.to_string()),
-        ("clone_max", copies.at_most.to_string()),
+    let Some(clone_limits) = cluster.clones.get(&id.group) else { return Vec::new() };
+    let index = cluster.nodes.iter().position(|member| member.name == node).unwrap_or(0);
+    let mut attributes = vec![
+        ("clone", index.to_string()),
+        ("clone_max", clone_limits.at_most.to_string()),
         ("clone_node_max", "1".to_owned()),
         ("globally_unique", "false".to_owned()),
         ("notify", "true".to_owned()),
     ];
-    if copies.primaries > 0 {
-        let primaries = copies.primaries.to_string();
-        all.extend([
+    if clone_limits.primaries > 0 {
+        let primaries = clone_limits.primaries.to_string();
+        attributes.extend([
             ("promotable", "true".to_owned()),
             ("promoted_max", primaries.clone()),
             ("promoted_node_max", "1".to_owned()),
@@ -26,5 +26,5 @@ pub(super) fn meta(cluster: &Cluster, id: &ResourceId, node: &str) -> Vec<(&'sta
             ("master_node_max", "1".to_owned()),
         ]);
     }
-    all
+    attributes
 }

@@ -1,31 +1,31 @@
-//! The meaning of an agent's exit codes, with the agent's own words.
+//! Converts an agent's exit code and output into an outcome.
 
 use process::{Ended, RunEnd};
 use resource_api::{Failure, Outcome, Role, Verb, Verdict};
 
 /// The outcome of an agent's action.
 ///
-/// A stop that says that it is done is believed, as OCF has it: another look would double the time of
-/// each takeover, and agents that lie are found by `steadfast type test`, once, before they are used.
+/// A successful stop is trusted, as OCF specifies. Verifying it would double the time of every failover, and
+/// `steadfast type test` finds agents that report it falsely before they are used.
 pub(super) fn outcome(verb: Verb, action: &str, promotable: bool, ended: &Ended) -> Outcome {
     let code = match ended.how {
         RunEnd::Exited(code) => code,
         RunEnd::Signalled(signal) => {
-            let text = with_reason(format!("`{action}` ended by signal {signal}"), &ended.output);
+            let text = with_reason(format!("`{action}` was killed by signal {signal}"), &ended.output);
             return Outcome::failed(Failure::Crashed, text).with_output(&ended.output);
         }
         RunEnd::TimedOut => {
-            let text = with_reason(format!("`{action}` was ended at its deadline"), &ended.output);
+            let text = with_reason(format!("`{action}` timed out and was killed"), &ended.output);
             return Outcome::failed(Failure::TimedOut, text).with_output(&ended.output);
         }
     };
     let verdict = verdict(verb, promotable, code);
     let text = match (verdict, meaning(code)) {
         (Verdict::Failed { .. }, meaning) => {
-            with_reason(format!("`{action}` exited with {code} ({meaning})"), &ended.output)
+            with_reason(format!("`{action}` exited with code {code} ({meaning})"), &ended.output)
         }
         (Verdict::Running { .. }, meaning) if code >= 190 => with_reason(meaning.to_owned(), &ended.output),
-        // Why it does not run may be worth a word.
+        // The agent may explain why the resource is not running.
         (Verdict::NotRunning, _) => exit_reason(&ended.output).unwrap_or_default(),
         _ => String::new(),
     };
@@ -33,17 +33,17 @@ pub(super) fn outcome(verb: Verb, action: &str, promotable: bool, ended: &Ended)
 }
 
 fn verdict(verb: Verb, promotable: bool, code: i32) -> Verdict {
-    let looks = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
+    let is_check = matches!(verb, Verb::Probe | Verb::LooksAlive | Verb::IsAlive);
     let failed = |failure| Verdict::Failed { failure };
     match code {
-        // Degraded is running: whoever took it for a failure would end what still serves.
-        0 | 190 if looks && promotable => Verdict::Running { role: Role::Replica },
-        0 | 190 if looks => Verdict::Running { role: Role::Started },
+        // Degraded counts as running: treating it as a failure would stop a service that still works.
+        0 | 190 if is_check && promotable => Verdict::Running { role: Role::Replica },
+        0 | 190 if is_check => Verdict::Running { role: Role::Started },
         0 => Verdict::Done,
-        7 if looks => Verdict::NotRunning,
-        // What was to be ended does not run; what was to become primary is one.
+        7 if is_check => Verdict::NotRunning,
+        // "Not running" is success for `stop`, and "running as primary" is success for `promote`.
         7 if verb == Verb::Offline => Verdict::Done,
-        8 | 191 if looks => Verdict::Running { role: Role::Primary },
+        8 | 191 if is_check => Verdict::Running { role: Role::Primary },
         8 if verb == Verb::Promote => Verdict::Done,
         1 | 7 | 8 => failed(Failure::Generic),
         2 => failed(Failure::Arguments),
@@ -56,7 +56,7 @@ fn verdict(verb: Verb, promotable: bool, code: i32) -> Verdict {
     }
 }
 
-/// The words of the standard.
+/// Returns the meaning of an exit code according to the OCF standard.
 fn meaning(code: i32) -> &'static str {
     match code {
         0 => "success",
@@ -71,11 +71,11 @@ fn meaning(code: i32) -> &'static str {
         9 => "failed as primary",
         190 => "running, degraded",
         191 => "running as primary, degraded",
-        _ => "which OCF does not define",
+        _ => "not defined by OCF",
     }
 }
 
-/// The longest reason that is repeated; the output has all of it.
+/// Maximum number of characters quoted from a reason. The output contains the full text.
 const REASON_MAX: usize = 500;
 
 fn with_reason(what: String, output: &str) -> String {
@@ -90,7 +90,7 @@ fn with_reason(what: String, output: &str) -> String {
     }
 }
 
-/// What the agent says is the reason, in the form that the shell library of agents has for it.
+/// Extracts the last `ocf-exit-reason:` line, which the OCF shell library prints.
 fn exit_reason(output: &str) -> Option<String> {
     let reason = output.lines().rev().find_map(|line| line.strip_prefix("ocf-exit-reason:"))?;
     Some(reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect())
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn the_reason_is_what_the_agent_says_it_is() {
-        let said = |output: &str| {
+        let text_for = |output: &str| {
             let ended = Ended {
                 how: RunEnd::Exited(77),
                 output: output.to_owned(),
@@ -151,11 +151,11 @@ mod tests {
             };
             outcome(Verb::Online, "start", false, &ended).text
         };
-        let begin = "`start` exited with 77 (which OCF does not define)";
-        assert_eq!(said(""), begin);
-        assert_eq!(said("one\ntwo\n\n"), format!("{begin}: two"));
+        let prefix = "`start` exited with code 77 (not defined by OCF)";
+        assert_eq!(text_for(""), prefix);
+        assert_eq!(text_for("one\ntwo\n\n"), format!("{prefix}: two"));
         let logged = "x(y)[1]:\tNov 22 23:30:28 ERROR: no such disk\nx: Nov 22 INFO: bye\n";
-        assert_eq!(said(logged), format!("{begin}: no such disk"));
-        assert_eq!(said("ocf-exit-reason:no \u{1b}[2Jroom\nERROR: x"), format!("{begin}: no [2Jroom"));
+        assert_eq!(text_for(logged), format!("{prefix}: no such disk"));
+        assert_eq!(text_for("ocf-exit-reason:no \u{1b}[2Jroom\nERROR: x"), format!("{prefix}: no [2Jroom"));
     }
 }

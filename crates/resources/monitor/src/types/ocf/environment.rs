@@ -1,4 +1,4 @@
-//! The environment of an agent: all that OCF promises, and nothing of this program's own.
+//! Builds the environment of an agent: all variables that OCF specifies, and none inherited from the monitor.
 
 use super::catalogue::Named;
 use super::tools::{self, ENV_RESOURCE, ENV_SOCKET};
@@ -10,38 +10,38 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where agents live on this machine.
+/// The paths that agents use on this machine.
 #[derive(Debug, Clone)]
 pub(super) struct Surroundings {
     /// `/usr/lib/ocf`.
     pub(super) ocf_root: PathBuf,
-    /// Where agents keep what they have to remember until the machine restarts.
+    /// Directory for agent state that lasts until the next reboot.
     pub(super) state: PathBuf,
-    /// The program that answers when it is called by the name of a cluster's tool.
+    /// The program that emulates a Pacemaker tool when it is invoked under that tool's name.
     pub(super) tools: PathBuf,
 }
 
-/// An action that an agent is asked for.
+/// One invocation of an agent action.
 pub(super) struct Call<'a> {
     pub(super) action: &'a str,
-    /// The level of a look.
+    /// The check level (`OCF_CHECK_LEVEL`).
     pub(super) level: u32,
-    /// From one such look to the next; zero: it is asked for once.
+    /// The interval of a recurring check; zero for a one-off action.
     pub(super) interval_ms: u64,
     pub(super) deadline: Duration,
-    /// What the verb has to know besides.
+    /// Additional arguments of the verb.
     pub(super) arguments: &'a BTreeMap<String, String>,
-    /// Of which resource; nothing: of none, the agent is to speak about itself.
+    /// The resource; `None` for `meta-data`.
     pub(super) of: Option<AgentInstance<'a>>,
 }
 
-/// A resource, and where it is.
+/// A resource and the node on which it runs.
 #[derive(Clone, Copy)]
 pub(super) struct AgentInstance<'a> {
     pub(super) instance: &'a Instance,
     pub(super) node: &'a str,
     pub(super) run_dir: &'a std::path::Path,
-    /// The clone that it belongs to, as [`super::clones::meta`].
+    /// Its clone meta attributes, from [`super::clones::meta_attributes`].
     pub(super) clone: &'a [(&'static str, String)],
 }
 
@@ -53,20 +53,20 @@ impl Call<'_> {
     }
 }
 
-/// By what all that was started for a resource of this monitor is known.
-pub(super) fn mark(of: AgentInstance<'_>) -> Mark {
-    // Several nodes can share a machine in tests, and its processes with it; their folders they do not.
+/// Returns the environment variables that identify all processes started for a resource of this monitor.
+pub(super) fn mark(resource: AgentInstance<'_>) -> Mark {
+    // In tests, several nodes share a machine and see each other's processes, but their directories differ.
     Mark::new([
-        (ENV_RESOURCE.into(), of.instance.id.to_string().into()),
-        (ENV_SOCKET.into(), tools::socket(of.run_dir).into()),
+        (ENV_RESOURCE.into(), resource.instance.id.to_string().into()),
+        (ENV_SOCKET.into(), tools::socket(resource.run_dir).into()),
     ])
 }
 
 impl Surroundings {
     /// The environment of an action.
     pub(super) fn environment(&self, named: &Named, call: &Call<'_>) -> Vec<(OsString, OsString)> {
-        let mut all: Vec<(OsString, OsString)> = Vec::new();
-        let mut add = |name: &str, value: OsString| all.push((name.into(), value));
+        let mut variables: Vec<(OsString, OsString)> = Vec::new();
+        let mut add = |name: &str, value: OsString| variables.push((name.into(), value));
         add("LC_ALL", "C".into());
         add("HOME", "/root".into());
         add("OCF_ROOT", self.ocf_root.clone().into());
@@ -77,61 +77,60 @@ impl Surroundings {
         add("OCF_TRACE_RA", "0".into());
         add("HA_RSCTMP", self.state.clone().into());
         add("OCF_CHECK_LEVEL", call.level.to_string().into());
-        let Some(of) = call.of else {
+        let Some(resource) = call.of else {
             add("PATH", PATH.into());
-            // There is no resource, and some agents want its name even to say what they are.
+            // There is no resource, but some agents need an instance name even for `meta-data`.
             add("OCF_RESOURCE_INSTANCE", named.agent.clone().into());
-            return all;
+            return variables;
         };
-        let tools = tools::folder(of.run_dir);
+        let tools = tools::folder(resource.run_dir);
         let mut path = tools.clone().into_os_string();
         path.push(":");
         path.push(PATH);
         add("PATH", path);
         add("HA_SBIN_DIR", tools.into());
-        let name = of.instance.id.agent_name();
+        let name = resource.instance.id.agent_name();
         add("HA_LOGTAG", format!("{}({name})", named.agent).into());
         add("OCF_RESOURCE_INSTANCE", name.into());
-        all.extend(mark(of).variables().iter().cloned());
+        variables.extend(mark(resource).variables().iter().cloned());
         let mut parameter =
-            |name: &str, value: String| all.push((format!("OCF_RESKEY_{name}").into(), value.into()));
-        let given = |name: &str| of.instance.parameters.contains_key(&format!("CRM_meta_{name}"));
-        for (name, value) in of.clone.iter().filter(|(name, _)| !given(name)) {
+            |name: &str, value: String| variables.push((format!("OCF_RESKEY_{name}").into(), value.into()));
+        let given = |name: &str| resource.instance.parameters.contains_key(&format!("CRM_meta_{name}"));
+        for (name, value) in resource.clone.iter().filter(|(name, _)| !given(name)) {
             parameter(&format!("CRM_meta_{name}"), value.clone());
         }
-        for (name, value) in &of.instance.parameters {
+        for (name, value) in &resource.instance.parameters {
             parameter(name, as_text(value));
         }
         parameter("crm_feature_set", FEATURE_SET.to_owned());
         parameter("CRM_meta_name", call.action.to_owned());
         parameter("CRM_meta_timeout", call.deadline.as_millis().to_string());
         parameter("CRM_meta_interval", call.interval_ms.to_string());
-        parameter("CRM_meta_on_node", of.node.to_owned());
-        parameter("CRM_meta_on_node_uuid", of.node.to_owned());
+        parameter("CRM_meta_on_node", resource.node.to_owned());
+        parameter("CRM_meta_on_node_uuid", resource.node.to_owned());
         for (name, value) in call.arguments {
             parameter(&format!("CRM_meta_{name}"), value.clone());
         }
-        all
+        variables
     }
 }
 
-/// Whose words agents are told that the tools understand: those of Pacemaker 2.1.5. Agents choose by it
-/// how they call them.
+/// The CRM feature set of Pacemaker 2.1.5. Agents use it to decide how to call the tools.
 pub(super) const FEATURE_SET: &str = "3.16.2";
 
-/// Where agents find their programs.
+/// The search path of agents.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// What is wrong with the names and values of an instance: what no environment can hold.
+/// Returns an error message for the first parameter that cannot be passed as an environment variable.
 pub(super) fn unfit<'a>(pairs: impl IntoIterator<Item = (&'a String, String)>) -> Option<String> {
     pairs.into_iter().find_map(|(name, value)| {
         let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | ':');
         if name.is_empty() || !name.chars().all(good) {
-            return Some(format!("{name:?} is no name for a parameter of an agent"));
+            return Some(format!("{name:?} is not a valid agent parameter name"));
         }
         value
             .contains('\0')
-            .then(|| format!("the parameter `{name}` holds a zero byte, which no agent can be given"))
+            .then(|| format!("parameter `{name}` contains a NUL byte, which cannot be passed to an agent"))
     })
 }
 
@@ -155,10 +154,10 @@ mod tests {
 
     #[test]
     fn what_no_environment_can_hold_is_refused() {
-        let said = |name: &str, value: &str| unfit([(&name.to_owned(), value.to_owned())]);
-        assert_eq!(said("ip", "a\nb;$(x)"), None);
+        let error_for = |name: &str, value: &str| unfit([(&name.to_owned(), value.to_owned())]);
+        assert_eq!(error_for("ip", "a\nb;$(x)"), None);
         for (name, value) in [("a=b", ""), ("", ""), ("a b", ""), ("a\0", ""), ("ip", "a\0b"), ("$(x)", "")] {
-            assert!(said(name, value).is_some(), "{name:?} {value:?}");
+            assert!(error_for(name, value).is_some(), "{name:?} {value:?}");
         }
     }
 }

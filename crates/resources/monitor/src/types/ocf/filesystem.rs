@@ -1,7 +1,7 @@
-//! A second look where the agent `ocf:heartbeat:Filesystem` says that its disk is not mounted.
+//! Verifies that a disk is really unused when `ocf:heartbeat:Filesystem` reports it as not mounted.
 //!
-//! It reads the list of mounts, in which a file system is missing that was detached with `umount -l` or that only a
-//! container still has mounted. Another node that mounted such a disk would damage it.
+//! The agent reads the mount table, which omits a file system that was detached with `umount -l` or that is mounted
+//! only in a container. Mounting such a disk on another node would corrupt it.
 
 use crate::types::physical_disk;
 use model::desired::Value;
@@ -11,19 +11,19 @@ use std::path::PathBuf;
 /// File systems that several nodes may have mounted at the same time.
 const SHARED: [&str; 6] = ["ceph", "gfs2", "glusterfs", "lustre", "nfs", "ocfs2"];
 
-/// What still uses the disk of this resource, in a sentence, if this outcome says that it is not mounted.
+/// If `outcome` reports the resource as stopped but its disk is still in use, returns a message that names the user.
 pub(super) async fn holder(instance: &Instance, verb: Verb, outcome: &Outcome) -> Option<String> {
     let is_stopped = matches!(verb, Verb::Offline | Verb::Terminate) && outcome.is_good();
     if !is_stopped && outcome.verdict != Verdict::NotRunning {
         return None;
     }
     let device = exclusive_device(instance)?;
-    let looked = tokio::task::spawn_blocking(move || physical_disk::holder_of(&device)).await;
-    // What nobody could look at may still be in use.
-    looked.unwrap_or_else(|error| Some(format!("cannot find out whether its disk is in use: {error}")))
+    let result = tokio::task::spawn_blocking(move || physical_disk::holder_of(&device)).await;
+    // If the check itself failed, assume that the disk is still in use.
+    result.unwrap_or_else(|error| Some(format!("cannot determine whether the disk is in use: {error}")))
 }
 
-/// The disk, if it is one that only one node may have mounted.
+/// Returns the resource's device if only one node at a time may mount it.
 fn exclusive_device(instance: &Instance) -> Option<PathBuf> {
     let given = |name: &str| match instance.parameters.get(name) {
         Some(Value::Text(text)) => text.as_str(),
@@ -35,11 +35,11 @@ fn exclusive_device(instance: &Instance) -> Option<PathBuf> {
     (is_agent && !is_shared && !is_bound).then(|| path(given("device"))).flatten()
 }
 
-/// The path of a disk, which the agent also takes by its UUID or label, as `mount` does.
+/// Resolves the `device` parameter to a path. Like `mount`, the agent also accepts a UUID or a label.
 fn path(device: &str) -> Option<PathBuf> {
-    let by = |marks: [&str; 2], folder: &str| {
-        let name = marks.iter().find_map(|mark| device.strip_prefix(mark))?;
-        Some(PathBuf::from(folder).join(name.trim().trim_matches('"')))
+    let by = |prefixes: [&str; 2], dir: &str| {
+        let name = prefixes.iter().find_map(|prefix| device.strip_prefix(prefix))?;
+        Some(PathBuf::from(dir).join(name.trim().trim_matches('"')))
     };
     let named =
         by(["-U", "UUID="], "/dev/disk/by-uuid").or_else(|| by(["-L", "LABEL="], "/dev/disk/by-label"));

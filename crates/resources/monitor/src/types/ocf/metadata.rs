@@ -4,11 +4,11 @@ use super::xml::{self, Element};
 use resource_api::{Kind, Parameter, TypeDescription, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// More than any agent prints: the longest known is 13 KB.
+/// The largest known metadata has 13 KB.
 pub(super) const METADATA_MAX_BYTES: usize = 256 << 10;
-/// The longest text that is kept of a description; the longest known is 3 KB.
+/// Descriptions are truncated to this many bytes. The longest known has 3 KB.
 const TEXT_MAX: usize = 16 << 10;
-/// A line, with room.
+/// Single-line texts are truncated to this many bytes.
 const LINE_MAX: usize = 400;
 /// The agent with the most parameters has 60.
 const PARAMETERS_MAX: usize = 500;
@@ -16,28 +16,28 @@ const PARAMETERS_MAX: usize = 500;
 /// An agent's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Metadata {
-    /// In the words of all types.
+    /// The metadata in the form that is common to all resource types.
     pub(super) description: TypeDescription,
     /// The names of its actions.
     actions: BTreeSet<String>,
-    /// The levels at which it can be looked at, the deepest first; level 0 always.
+    /// The check levels of `monitor`, deepest first. Always includes level 0.
     pub(super) levels: Vec<u32>,
 }
 
 impl Metadata {
-    /// Understands a document, of the type of this name.
+    /// Parses the metadata of the type `name`.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns a message if the document is malformed or exceeds a limit.
     pub(super) fn read(name: &str, text: &str) -> Result<Self, String> {
         let root = xml::read(text)?;
         if root.name != "resource-agent" {
             let found: String = root.name.chars().take(40).flat_map(char::escape_debug).collect();
-            return Err(format!("it is a <{found}>, not a <resource-agent>"));
+            return Err(format!("the root element is <{found}>, not <resource-agent>"));
         }
         let mut parameters: Vec<Parameter> = match root.first("parameters") {
             Some(all) if all.all("parameter").count() > PARAMETERS_MAX => {
-                return Err(format!("it has more than {PARAMETERS_MAX} parameters"));
+                return Err(format!("the agent declares more than {PARAMETERS_MAX} parameters"));
             }
             Some(all) => all.all("parameter").map(parameter).collect::<Result<_, _>>()?,
             None => Vec::new(),
@@ -51,7 +51,7 @@ impl Metadata {
         let levels: Vec<u32> = levels.into_iter().rev().collect();
         let deepest = levels.first().copied().unwrap_or(0);
         let names: BTreeSet<String> = actions.iter().map(|action| action.name.clone()).collect();
-        // `reload` is for the service's own files: only with `reload-agent` is a parameter taken up.
+        // `reload` is for the service's own files; only `reload-agent` applies a changed parameter.
         if !names.contains("reload-agent") {
             parameters.iter_mut().for_each(|parameter| parameter.reloadable = false);
         }
@@ -93,7 +93,7 @@ fn verbs(actions: &[Action], deepest: u32) -> BTreeMap<Verb, Option<u64>> {
             _ => &[],
         };
         for verb in found {
-            // A monitor for each role may be listed: the longest of their times.
+            // `monitor` may be listed once per role; use the longest timeout.
             let known = verbs.entry(*verb).or_insert(None);
             *known = (*known).max(action.timeout_ms);
         }
@@ -120,7 +120,7 @@ fn parameter(element: &Element) -> Result<Parameter, String> {
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | ':');
     if name.is_empty() || name.len() > 128 || !name.chars().all(good) {
         let shown: String = name.chars().take(40).flat_map(char::escape_debug).collect();
-        return Err(format!("`{shown}` is no name for a parameter"));
+        return Err(format!("`{shown}` is not a valid parameter name"));
     }
     let content = element.first("content");
     let default = content.and_then(|content| content.attribute("default"));
@@ -133,7 +133,7 @@ fn parameter(element: &Element) -> Result<Parameter, String> {
         "select" if !words.is_empty() => Kind::OneOf { words },
         _ => Kind::Text,
     };
-    // An agent knows its own default better than the type that it declares: `ocf:pacemaker:ping` has the integer "5s".
+    // Trust the default over the declared type: `ocf:pacemaker:ping` declares an integer with the default "5s".
     let contradicts = |text: &&str| !text.trim().is_empty() && !kind.takes(text);
     let kind = match default.filter(contradicts) {
         Some(text) if Kind::Duration.takes(text) => Kind::Duration,
@@ -149,7 +149,7 @@ fn parameter(element: &Element) -> Result<Parameter, String> {
         kind,
         required: is_true(element.attribute("required")),
         default: default.map(|text| clean(text, TEXT_MAX)),
-        // In 1.1: unique together with the others of the same group. It is enough of a warning for each.
+        // In OCF 1.1, only the combination of a `unique-group` is unique. Flagging each member suffices for a warning.
         unique: is_true(element.attribute("unique")) || element.attribute("unique-group").is_some(),
         reloadable: is_true(element.attribute("reloadable")),
         summary: summary.unwrap_or_default(),
@@ -161,7 +161,7 @@ fn is_true(text: Option<&str>) -> bool {
     text.is_some_and(|text| matches!(text.trim(), "1" | "true" | "yes"))
 }
 
-/// A time as metadata gives it: seconds if there is no unit.
+/// Parses a duration into milliseconds. The default unit is seconds.
 fn milliseconds(text: &str) -> Option<u64> {
     let text = text.trim();
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -176,17 +176,17 @@ fn milliseconds(text: &str) -> Option<u64> {
     number.checked_mul(factor)
 }
 
-/// Its first line that says something, of words with a space between.
+/// Returns the first non-empty line, with whitespace collapsed.
 fn line(text: &str) -> String {
     let first = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
     clean(&first.split_whitespace().collect::<Vec<_>>().join(" "), LINE_MAX)
 }
 
-/// Without what would command a terminal, and no longer than this.
-fn clean(text: &str, at_most: usize) -> String {
+/// Removes terminal control characters and truncates the text to `max_bytes`.
+fn clean(text: &str, max_bytes: usize) -> String {
     let mut out = String::new();
     for character in text.trim().chars().filter(|c| !c.is_control() || matches!(c, '\n' | '\t')) {
-        if out.len() + character.len_utf8() > at_most {
+        if out.len() + character.len_utf8() > max_bytes {
             break;
         }
         out.push(character);
@@ -237,19 +237,19 @@ address.</longdesc>
     #[test]
     fn version_1_1_is_understood() {
         let metadata = Metadata::read("ocf:p:x", NEW).unwrap();
-        let it = &metadata.description;
-        assert_eq!((it.name.as_str(), it.version.as_str()), ("ocf:p:x", "2.1"));
-        assert_eq!((it.summary.as_str(), it.description.as_str()), ("Short one", "Long,\n  and more."));
-        let [addr, mode, wait, old, flag, rest @ ..] = it.parameters.as_slice() else { panic!("eight") };
-        let kinds: Vec<_> = rest.iter().map(|one| &one.kind).collect();
-        assert_eq!(kinds, [&Kind::Duration, &Kind::Text, &Kind::Number], "as their defaults are");
+        let description = &metadata.description;
+        assert_eq!((description.name.as_str(), description.version.as_str()), ("ocf:p:x", "2.1"));
+        assert_eq!((description.summary.as_str(), description.description.as_str()), ("Short one", "Long,\n  and more."));
+        let [addr, mode, wait, old, flag, rest @ ..] = description.parameters.as_slice() else { panic!("eight") };
+        let kinds: Vec<_> = rest.iter().map(|parameter| &parameter.kind).collect();
+        assert_eq!(kinds, [&Kind::Duration, &Kind::Text, &Kind::Number], "the defaults determine the kinds");
         assert!(addr.required && addr.unique && addr.summary == "The" && addr.kind == Kind::Text);
         assert_eq!(mode.kind, Kind::OneOf { words: vec!["fast".to_owned(), "slow".to_owned()] });
         assert!(wait.reloadable && !addr.reloadable);
         assert!(wait.unique && wait.kind == Kind::Duration && wait.default.as_deref() == Some("20s"));
         assert_eq!(old.replaced_by.as_deref(), Some("addr"));
         assert_eq!((&flag.kind, flag.required), (&Kind::Flag, false));
-        let verbs: Vec<_> = it.verbs.iter().map(|(verb, time)| (verb.as_str(), *time)).collect();
+        let verbs: Vec<_> = description.verbs.iter().map(|(verb, time)| (verb.as_str(), *time)).collect();
         assert_eq!(
             verbs,
             [
@@ -264,23 +264,23 @@ address.</longdesc>
                 ("reload", Some(20_000)),
             ]
         );
-        assert!(it.promotable && metadata.levels == [10, 0]);
+        assert!(description.promotable && metadata.levels == [10, 0]);
         assert!(metadata.has("reload-agent") && !metadata.has("reload"));
-        // Without that action, what is said to be reloadable is not.
+        // Without `reload-agent`, no parameter is reloadable.
         let older = Metadata::read("ocf:p:x", &NEW.replace("reload-agent", "reload")).unwrap();
-        assert!(older.has("reload") && older.description.parameters.iter().all(|it| !it.reloadable));
+        assert!(older.has("reload") && older.description.parameters.iter().all(|parameter| !parameter.reloadable));
     }
 
     #[test]
     fn what_is_no_metadata_is_told_apart() {
         for (text, why) in [
-            ("<html/>", "it is a <html>, not a <resource-agent>"),
+            ("<html/>", "the root element is <html>, not <resource-agent>"),
             ("<resource-agent><parameters><parameter/></parameters></resource-agent>", "has no name"),
             (
                 "<resource-agent><parameters><parameter name='a&#10;b'/></parameters></resource-agent>",
-                "is no name for a parameter",
+                "is not a valid parameter name",
             ),
-            ("usage: agent {start|stop}", "stands outside"),
+            ("usage: agent {start|stop}", "is outside the root element"),
         ] {
             let error = Metadata::read("ocf:p:x", text).unwrap_err();
             assert!(error.contains(why), "{error}");

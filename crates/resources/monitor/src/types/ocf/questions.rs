@@ -1,12 +1,12 @@
-//! What an agent asks of Pacemaker that nobody answers here, found by reading it.
+//! Scans an agent's source for calls of Pacemaker tools that are not emulated.
 //!
-//! An agent would learn that in the middle of its work, and some take no answer for "there is none". So whoever applies a
-//! file with such an agent is told before. Only scripts are read, line by line: a tool by its name, and an expression for
-//! `cibadmin` where it is written in place. What an agent puts together itself is not found.
+//! Such a call would fail in the middle of an action, and some agents treat the failure as an empty result. The
+//! administrator is therefore warned when applying a configuration that uses the agent. Only scripts are scanned, line
+//! by line, for tool names and literal `cibadmin` XPath expressions. Calls that are built at run time are not found.
 
 use super::tools::is_answered;
 
-/// Pacemaker's tools for which there is nothing here.
+/// The Pacemaker tools that are not emulated.
 const MISSING: [&str; 8] = [
     "crm_failcount",
     "crm_shadow",
@@ -18,19 +18,19 @@ const MISSING: [&str; 8] = [
     "stonith_admin",
 ];
 
-/// The questions, as a person would look for them in the agent; none if it is no script.
+/// Returns the unsupported calls, in a form that can be searched for in the script. Empty for a binary.
 pub(super) fn unanswered(script: &[u8]) -> Vec<String> {
     let Some(script) = std::str::from_utf8(script).ok().filter(|script| script.starts_with("#!")) else {
         return Vec::new();
     };
     let mut found = Vec::new();
-    // What it says of itself names tools without calling them.
-    let mut describes_itself = false;
+    // The metadata mentions tools without calling them.
+    let mut in_metadata = false;
     for line in script.lines().map(str::trim_start) {
-        describes_itself =
-            (describes_itself || line.contains("<resource-agent")) && !line.contains("</resource-agent>");
-        if !describes_itself && !line.starts_with('#') {
-            found.extend(question(line).filter(|one| !found.contains(one)));
+        in_metadata =
+            (in_metadata || line.contains("<resource-agent")) && !line.contains("</resource-agent>");
+        if !in_metadata && !line.starts_with('#') {
+            found.extend(question(line).filter(|call| !found.contains(call)));
         }
     }
     found

@@ -1,10 +1,11 @@
-//! The monitor's side of the tools that agents call.
+//! The monitor's side of the emulated Pacemaker tools that agents call.
 //!
-//! * [`command`] understands what a tool was called with.
-//! * [`answers`] answers it, from what the daemon told and agents noted; [`status`] and [`document`] are the long answers.
-//! * This file: a folder of links for the agents, a socket for the links.
+//! * [`command`] parses a tool's command line.
+//! * [`answers`] executes it, using the cluster state from the daemon and the values that agents have set. [`status`]
+//!   and [`document`] generate the output of `crm_mon` and `cibadmin`.
+//! * This module creates the directory of tool symlinks and the socket to which the tools connect.
 //!
-//! Whatever connects is bounded in time and length, and a tool that says nothing holds up nobody.
+//! Every connection is limited in time and size, and an idle one does not block the others.
 
 mod answers;
 mod command;
@@ -25,34 +26,34 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
-/// Whether there is an answer to `cibadmin` with this expression. What a script puts in later counts as good.
+/// Whether `cibadmin` supports this XPath expression. A shell variable is assumed to be supported.
 pub(super) fn is_answered(xpath: &str) -> bool {
     xpath.starts_with('$') || document::steps(xpath).is_ok()
 }
 
-/// Where the links are.
+/// The directory of tool symlinks.
 pub(super) fn folder(run_dir: &Path) -> PathBuf {
     run_dir.join("ocf").join("bin")
 }
 
-/// Where they connect to.
+/// The socket to which the tools connect.
 pub(super) fn socket(run_dir: &Path) -> PathBuf {
     run_dir.join("ocf").join("tools")
 }
 
-/// Where it is said which agents run.
+/// The directory that records which agents are running.
 pub(super) fn runs(run_dir: &Path) -> PathBuf {
     run_dir.join("ocf").join("runs")
 }
 
-/// A tool asks at once after it has connected, and the longest answer waits for the cluster's database.
+/// A tool sends its request right after connecting, and the slowest request waits for the cluster database.
 const PATIENCE: Duration = Duration::from_secs(9);
-/// How long the cluster's database may take to take an attribute; the daemon gives up earlier.
+/// Time to wait for the cluster database to commit an attribute. The daemon gives up earlier.
 const DATABASE: Duration = Duration::from_secs(7);
-/// No command line of an agent is longer.
+/// No agent uses a longer command line.
 const ASKED_MAX_BYTES: usize = 64 << 10;
 
-/// The tools, answered as long as this lives.
+/// The task that serves tool requests. Dropping this aborts it.
 pub(super) struct Tools(JoinHandle<()>);
 
 impl Drop for Tools {
@@ -62,15 +63,15 @@ impl Drop for Tools {
 }
 
 impl Tools {
-    /// Makes the links, to this program, and listens.
+    /// Creates the symlinks to `program` and starts listening.
     pub(super) fn start(context: &Arc<MonitorContext>, program: &Path) -> io::Result<Self> {
         let run_dir = &context.place.run_dir;
-        let (folder, socket) = (folder(run_dir), socket(run_dir));
-        fs::create_dir_all(&folder)?;
+        let (dir, socket) = (folder(run_dir), socket(run_dir));
+        fs::create_dir_all(&dir)?;
         for tool in TOOLS {
-            anew(&folder.join(tool), |link| symlink(program, link))?;
+            anew(&dir.join(tool), |link| symlink(program, link))?;
         }
-        // A socket that a former life of the monitor left behind.
+        // Replace any socket that a previous monitor left behind.
         let listener = anew(&socket, |socket| UnixListener::bind(socket))?;
         // Some agents call the tools as the user of their service.
         fs::set_permissions(&socket, fs::Permissions::from_mode(0o666))?;
@@ -78,7 +79,7 @@ impl Tools {
         Ok(Self(tokio::spawn(async move {
             loop {
                 let Ok((stream, _)) = listener.accept().await else {
-                    // Too many open files, for instance: some are closed soon.
+                    // The error may be temporary, such as too many open files.
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
                 };
@@ -89,7 +90,7 @@ impl Tools {
     }
 }
 
-/// Removes what is there, and makes it.
+/// Removes any file at `path`, then calls `make` to create it.
 fn anew<T>(path: &Path, make: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -97,31 +98,31 @@ fn anew<T>(path: &Path, make: impl FnOnce(&Path) -> io::Result<T>) -> io::Result
     }
 }
 
-/// Answers, once the answer holds.
-async fn answer(context: &MonitorContext, asked: &Asked) -> Answered {
-    let reply = answers::answer(&context.place.node, &mut context.cluster_facts(), asked);
-    reply.news.into_iter().for_each(|news| context.send(news));
+/// Handles a request. A change of a cluster attribute is acknowledged only after it has been committed.
+async fn answer(context: &MonitorContext, request: &Asked) -> Answered {
+    let reply = answers::answer(&context.place.node, &mut context.cluster_facts(), request);
+    reply.news.into_iter().for_each(|message| context.send(message));
     let Some((name, value)) = reply.once else { return reply.answered };
-    let is_so = async {
+    let committed = async {
         loop {
-            let told = context.told.notified();
+            let updated = context.told.notified();
             if context.cluster_facts().notes.of_cluster(&name) == value.as_deref() {
                 return;
             }
-            told.await;
+            updated.await;
         }
     };
-    match tokio::time::timeout(DATABASE, is_so).await {
+    match tokio::time::timeout(DATABASE, committed).await {
         Ok(()) => reply.answered,
-        Err(_) => answers::not_taken(asked),
+        Err(_) => answers::not_taken(request),
     }
 }
 
 async fn serve(mut stream: UnixStream, context: Arc<MonitorContext>) -> io::Result<()> {
     let (mut decoder, mut buffer, mut total) = (Decoder::default(), [0; 4096], 0);
-    let asked: Asked = loop {
-        if let Some(asked) = decoder.take().map_err(io::Error::other)? {
-            break asked;
+    let request: Asked = loop {
+        if let Some(request) = decoder.take().map_err(io::Error::other)? {
+            break request;
         }
         let count = stream.read(&mut buffer).await?;
         total += count;
@@ -130,6 +131,6 @@ async fn serve(mut stream: UnixStream, context: Arc<MonitorContext>) -> io::Resu
         }
         decoder.feed(&buffer[..count]);
     };
-    let answered = frame::encode(&answer(&context, &asked).await).map_err(io::Error::other)?;
-    stream.write_all(&answered).await
+    let response = frame::encode(&answer(&context, &request).await).map_err(io::Error::other)?;
+    stream.write_all(&response).await
 }

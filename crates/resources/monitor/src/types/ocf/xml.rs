@@ -1,9 +1,8 @@
-//! A document of an agent, as a tree.
+//! Parses an agent's XML output into a tree.
 //!
-//! Agents are foreign and so is what they print. The length is bounded by who reads it, depth and number
-//! of elements here; no entity is expanded but the five that XML itself has and numbers of characters;
-//! a document type may be named and is not fetched; a document that declares entities of its own is
-//! refused.
+//! The output is untrusted. The caller limits its length, and this module limits the depth and number of elements.
+//! Only the five predefined entities and character references are expanded. A DTD may be referenced but is never
+//! fetched, and a document that declares its own entities is rejected.
 
 use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::{BytesStart, Event};
@@ -11,11 +10,11 @@ use quick_xml::reader::Reader;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// The deepest element of an agent's metadata is at 6.
+/// Known agent metadata is at most 6 elements deep.
 const DEPTH_MAX: usize = 16;
 /// The longest metadata of a known agent has 300 elements.
 const ELEMENTS_MAX: usize = 10_000;
-/// No element of metadata has more than 7.
+/// No metadata element has more than 7 attributes.
 const ATTRIBUTES_MAX: usize = 32;
 
 /// An element.
@@ -24,7 +23,7 @@ pub(super) struct Element {
     pub(super) name: String,
     pub(super) attributes: BTreeMap<String, String>,
     pub(super) children: Vec<Element>,
-    /// The text directly in it.
+    /// The text content, excluding that of child elements.
     pub(super) text: String,
 }
 
@@ -34,50 +33,50 @@ impl Element {
         self.attributes.get(name).map(String::as_str)
     }
 
-    /// The elements of this name in it.
+    /// Returns the children with this name.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
         self.children.iter().filter(move |child| child.name == name)
     }
 
-    /// The first of this name in it.
+    /// Returns the first child with this name.
     pub(super) fn first(&self, name: &str) -> Option<&Self> {
         self.children.iter().find(|child| child.name == name)
     }
 }
 
-/// Reads a document.
+/// Parses a document.
 ///
 /// # Errors
-/// Why it is none, or too much of one.
+/// Returns a message if the document is malformed or exceeds a limit.
 pub(super) fn read(text: &str) -> Result<Element, String> {
     let mut reader = Reader::from_str(text);
-    let mut reading = Reading { open: Vec::new(), root: None, count: 0 };
+    let mut builder = Reading { open: Vec::new(), root: None, count: 0 };
     loop {
         let event = reader.read_event();
         let at = reader.buffer_position();
-        let taken = event.map_err(|error| error.to_string()).and_then(|event| reading.take(event));
+        let taken = event.map_err(|error| error.to_string()).and_then(|event| builder.take(event));
         match taken {
             Ok(true) => {}
             Ok(false) => break,
             Err(why) => return Err(format!("{} (at byte {at})", parser_error_text(&why))),
         }
     }
-    match (reading.open.pop(), reading.root) {
+    match (builder.open.pop(), builder.root) {
         (None, Some(root)) => Ok(root),
-        (Some(open), _) => Err(format!("it ends within <{}>", shown(&open.name))),
-        (None, None) => Err("there is no element in it".to_owned()),
+        (Some(open), _) => Err(format!("the document ends inside <{}>", shown(&open.name))),
+        (None, None) => Err("the document contains no element".to_owned()),
     }
 }
 
 struct Reading {
-    /// From the root to where we are.
+    /// The unclosed elements, from the root to the current one.
     open: Vec<Element>,
     root: Option<Element>,
     count: usize,
 }
 
 impl Reading {
-    /// Takes an event; false: it was the last.
+    /// Processes one parser event. Returns `false` at the end of the document.
     fn take(&mut self, event: Event<'_>) -> Result<bool, String> {
         match event {
             Event::Start(start) => {
@@ -101,11 +100,11 @@ impl Reading {
                 match (character, resolve_xml_entity(&name)) {
                     (Some(character), _) => self.text(character.encode_utf8(&mut [0; 4]))?,
                     (None, Some(known)) => self.text(known)?,
-                    (None, None) => return Err(format!("the entity `{}` is not known", shown(&name))),
+                    (None, None) => return Err(format!("unknown entity `{}`", shown(&name))),
                 }
             }
             Event::DocType(kind) if kind.contains('[') => {
-                return Err("it declares a document type of its own, which is refused".to_owned());
+                return Err("the document has an internal DTD subset, which is not allowed".to_owned());
             }
             Event::DocType(_) | Event::Decl(_) | Event::PI(_) | Event::Comment(_) => {}
             Event::Eof => return Ok(false),
@@ -116,13 +115,13 @@ impl Reading {
     fn begin(&mut self, start: &BytesStart<'_>) -> Result<Element, String> {
         self.count += 1;
         if self.count > ELEMENTS_MAX {
-            return Err(format!("it has more than {ELEMENTS_MAX} elements"));
+            return Err(format!("the document has more than {ELEMENTS_MAX} elements"));
         }
         if self.open.len() >= DEPTH_MAX {
-            return Err(format!("its elements are more than {DEPTH_MAX} deep"));
+            return Err(format!("elements are nested more than {DEPTH_MAX} deep"));
         }
         let mut element = Element { name: start.name().into_inner().to_owned(), ..Element::default() };
-        // Bounded before they are compared with each other, which takes a map and not a list of them.
+        // Limit the count first, and detect duplicates with the map instead of the parser's linear search.
         for (at, attribute) in start.attributes().with_checks(false).enumerate() {
             if at >= ATTRIBUTES_MAX {
                 let name = shown(&element.name);
@@ -134,7 +133,7 @@ impl Reading {
                 .map_err(|error| error.to_string())?;
             let name = attribute.key.into_inner().to_owned();
             if element.attributes.insert(name, value.into_owned()).is_some() {
-                return Err(format!("<{}> has an attribute twice", shown(&element.name)));
+                return Err(format!("<{}> has a duplicate attribute", shown(&element.name)));
             }
         }
         Ok(element)
@@ -143,7 +142,7 @@ impl Reading {
     fn end(&mut self, element: Element) -> Result<(), String> {
         match self.open.last_mut() {
             Some(parent) => parent.children.push(element),
-            None if self.root.is_some() => return Err("it has more than one root".to_owned()),
+            None if self.root.is_some() => return Err("the document has more than one root".to_owned()),
             None => self.root = Some(element),
         }
         Ok(())
@@ -153,19 +152,18 @@ impl Reading {
         match self.open.last_mut() {
             Some(element) => element.text.push_str(text),
             None if text.trim().is_empty() => {}
-            None => return Err(format!("`{}` stands outside of any element", shown(text.trim()))),
+            None => return Err(format!("text `{}` is outside the root element", shown(text.trim()))),
         }
         Ok(())
     }
 }
 
-/// A name from a document, for a message.
+/// Truncates and escapes text from the document for use in a message.
 fn shown(name: &str) -> String {
     name.chars().take(40).flat_map(char::escape_debug).collect()
 }
 
-/// The parser's words, which may have some of the document in them: a sentence, without what would command
-/// a terminal.
+/// Truncates a parser error and replaces its control characters, because it may quote the document.
 fn parser_error_text(why: &str) -> String {
     why.chars().take(200).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
@@ -194,19 +192,19 @@ mod tests {
         let (deep, wide) = ("<a>".repeat(100_000), "<a/>".repeat(60_000));
         let attributes: String = (0..20_000).map(|n| format!(" a{n}=''")).collect();
         for (text, why) in [
-            (laughs.to_owned(), "a document type of its own"),
-            (file.to_owned(), "a document type of its own"),
-            ("<l>&b;</l>".to_owned(), "the entity `b` is not known"),
+            (laughs.to_owned(), "internal DTD subset"),
+            (file.to_owned(), "internal DTD subset"),
+            ("<l>&b;</l>".to_owned(), "unknown entity `b`"),
             ("<l a='&b;'/>".to_owned(), "b"),
             (deep, "16 deep"),
             (format!("<l>{wide}</l>"), "more than 10000 elements"),
             (format!("<l{attributes}/>"), "more than 32 attributes"),
-            ("<l a='1' a='2'/>".to_owned(), "twice"),
+            ("<l a='1' a='2'/>".to_owned(), "duplicate attribute"),
             ("<l>&#0;</l>".to_owned(), "at byte"),
             ("<l><m></l></m>".to_owned(), "at byte"),
-            ("<l>".to_owned(), "it ends within <l>"),
+            ("<l>".to_owned(), "ends inside <l>"),
             ("<l/><l/>".to_owned(), "more than one root"),
-            ("no\nsuch file".to_owned(), "`no\\nsuch file` stands outside"),
+            ("no\nsuch file".to_owned(), "`no\\nsuch file` is outside the root element"),
             (String::new(), "no element"),
             ("</l>".to_owned(), "at byte"),
             ("<l \u{0}".to_owned(), "at byte"),

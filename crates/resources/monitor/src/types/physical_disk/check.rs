@@ -1,7 +1,7 @@
-//! Has the file system of a disk checked before it is mounted.
+//! Checks the file system of a disk before it is mounted.
 //!
-//! `e2fsck` says in its exit code whether it repaired everything. `fsck.vfat` ends with 1 both where it did and where it
-//! could not, so it is asked again.
+//! The exit code of `e2fsck` shows whether it repaired everything. `fsck.vfat` exits with code 1 in both cases, so it
+//! is run a second time.
 
 // needs-packages: dosfstools
 
@@ -11,10 +11,10 @@ use resource_api::{Failure, Outcome};
 use std::path::Path;
 use std::time::Duration;
 
-/// Its exit codes have meanings of their own.
+/// The FAT checker, whose exit codes differ from those of `e2fsck`.
 pub(super) const FAT: &str = "fsck.vfat";
 
-/// Checks the file system, and repairs what can be repaired without asking: what was.
+/// Checks the file system and makes all automatic repairs. Returns an outcome if something was repaired.
 pub(super) async fn check(
     program: &str,
     argument: &str,
@@ -25,38 +25,38 @@ pub(super) async fn check(
     let (failure, what) = match ended.how {
         RunEnd::Exited(0) => return Ok(None),
         RunEnd::Exited(1) if program == FAT && !is_sound_fat(device, deadline).await? => {
-            (Failure::Corrupt, "found what it does not repair by itself".to_owned())
+            (Failure::Corrupt, "found errors that it cannot repair automatically".to_owned())
         }
         RunEnd::Exited(code) if program == FAT && code != 1 => {
-            (Failure::Generic, format!("ended with code {code}"))
+            (Failure::Generic, format!("exited with code {code}"))
         }
         RunEnd::Exited(1) => {
             let why = format!("`{program}` repaired {}", device.display());
             return Ok(Some(Outcome { text: why, ..Outcome::done() }.with_output(&ended.output)));
         }
         RunEnd::Exited(code) if code & 4 == 0 && code & 2 != 0 => {
-            (Failure::Generic, "wants this node to be started anew".to_owned())
+            (Failure::Generic, "requires a reboot of this node".to_owned())
         }
-        // Another machine has it, as its multi-mount protection says: then nothing is wrong with it.
+        // Multi-mount protection shows that another machine uses the file system, so it is not corrupt.
         RunEnd::Exited(_) if ended.output.contains("MMP") => {
             (Failure::Generic, "found that another machine has it mounted".to_owned())
         }
         RunEnd::Exited(code) if code & 4 != 0 => {
-            (Failure::Corrupt, format!("found what it does not repair by itself (exit code {code})"))
+            (Failure::Corrupt, format!("found errors that it cannot repair automatically (exit code {code})"))
         }
-        // Eight: it could not begin. Either the device could not be read, or what it read is no sense.
+        // Exit code 8 is an operational error: the device is unreadable, or its superblock is invalid.
         RunEnd::Exited(code) if ended.output.contains("superblock") => {
-            (Failure::Corrupt, format!("found no sound superblock (exit code {code})"))
+            (Failure::Corrupt, format!("found no valid superblock (exit code {code})"))
         }
-        RunEnd::Exited(code) => (Failure::Generic, format!("ended with code {code}")),
-        RunEnd::Signalled(signal) => (Failure::Generic, format!("was ended by signal {signal}")),
-        RunEnd::TimedOut => (Failure::TimedOut, "took too long".to_owned()),
+        RunEnd::Exited(code) => (Failure::Generic, format!("exited with code {code}")),
+        RunEnd::Signalled(signal) => (Failure::Generic, format!("was killed by signal {signal}")),
+        RunEnd::TimedOut => (Failure::TimedOut, "timed out".to_owned()),
     };
-    let why = format!("the check of {} {what}; by hand: `{program} {}`", device.display(), device.display());
+    let why = format!("the file system check of {0} {what}; run `{program} {0}` manually", device.display());
     Err(Outcome::failed(failure, why).with_output(&ended.output))
 }
 
-/// Whether a second look, which repairs nothing, finds no error.
+/// Whether a second, read-only check finds no errors.
 async fn is_sound_fat(device: &Path, deadline: Duration) -> Result<bool, Outcome> {
     let ended = call(FAT, ["-n".as_ref(), device.as_os_str()], deadline).await?;
     Ok(ended.how == RunEnd::Exited(0))
@@ -70,7 +70,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(20);
 
-    /// An 8 MiB disk with FAT, if its programs are there.
+    /// Creates an 8 MiB FAT image, or returns `None` if dosfstools is not installed.
     fn disk() -> Option<tempfile::NamedTempFile> {
         let disk = tempfile::NamedTempFile::new().unwrap();
         disk.as_file().set_len(8 << 20).unwrap();
@@ -91,7 +91,7 @@ mod tests {
     fn a_fat_that_was_repaired_is_told_from_one_that_cannot_be() {
         let Some(mut disk) = disk() else { return };
         assert_eq!(checked(&disk), Ok(None));
-        // In the first table, after four reserved sectors: chains that belong to no file.
+        // Write orphaned cluster chains into the first FAT, which follows four reserved sectors.
         disk.seek(SeekFrom::Start(4 * 512 + 8)).unwrap();
         disk.write_all(b"\x07\x80\x00\x09\xa0\x00").unwrap();
         let repaired = checked(&disk).unwrap().unwrap();
@@ -99,13 +99,13 @@ mod tests {
         assert_eq!(checked(&disk), Ok(None));
         fs::write(disk.path(), vec![0x5f; 1 << 20]).unwrap();
         let damaged = checked(&disk).unwrap_err();
-        assert!(damaged.text.contains("found what it does not repair by itself"), "{damaged}");
+        assert!(damaged.text.contains("found errors that it cannot repair automatically"), "{damaged}");
     }
 
     #[test]
     fn a_disk_that_cannot_be_checked_is_not_called_damaged() {
         let Some(disk) = disk() else { return };
         fs::remove_file(disk.path()).unwrap();
-        assert!(checked(&disk).unwrap_err().text.contains("ended with code 6"), "it is gone");
+        assert!(checked(&disk).unwrap_err().text.contains("exited with code 6"), "the image is missing");
     }
 }

@@ -1,4 +1,4 @@
-//! Resolves the stable name of a device, and finds out who holds the device.
+//! Resolves the stable name of a device, and determines whether the device is in use.
 
 use super::mounts::{self, Elsewhere, Mount};
 use rustix::fs::{Mode, OFlags, major, minor};
@@ -8,19 +8,19 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-/// What there is behind a name.
+/// A resolved device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Device {
-    /// A disk or a part of one.
+    /// A disk or partition.
     Block(PathBuf),
-    /// A file with a file system in it, which needs a loop device.
+    /// A file system image, which needs a loop device.
     Image(PathBuf),
 }
 
 impl Device {
-    /// Follows the name. The error says what is there instead.
+    /// Resolves `name` to a block device or an image file.
     pub(super) fn find(name: &Path) -> Result<Self, String> {
-        let missing = |error: io::Error| format!("there is no {}: {error}", name.display());
+        let missing = |error: io::Error| format!("cannot find {}: {error}", name.display());
         let path = fs::canonicalize(name).map_err(missing)?;
         let kind = fs::metadata(&path).map_err(missing)?.file_type();
         match (kind.is_block_device(), kind.is_file()) {
@@ -36,7 +36,7 @@ impl Device {
         }
     }
 
-    /// All block devices that show it, as `major:minor`: itself, or the loop devices over the image.
+    /// Returns the `major:minor` numbers of the block device, or of the image's loop devices.
     fn numbers(&self) -> Vec<String> {
         match self {
             Self::Block(path) => number(path).into_iter().collect(),
@@ -44,51 +44,51 @@ impl Device {
         }
     }
 
-    /// Whether this is a mount of it.
+    /// Whether `mount` is a mount of this device.
     pub(super) fn is_of(&self, mount: &Mount) -> bool {
         let numbers = self.numbers();
-        // Some file systems, as btrfs, have a number that is not their device's.
+        // Some file systems, such as btrfs, report a device number that differs from that of their block device.
         numbers.contains(&mount.device)
             || mount.source.starts_with("/dev")
-                && number(&mount.source).is_some_and(|it| numbers.contains(&it))
+                && number(&mount.source).is_some_and(|source_number| numbers.contains(&source_number))
     }
 
-    /// Its mount in this process's own list of mounts.
-    pub(super) fn mount_here(&self, may_be: impl Fn(&Mount) -> bool) -> io::Result<Option<Mount>> {
-        Ok(mounts::ours()?.into_iter().find(|mount| may_be(mount) && self.is_of(mount)))
+    /// Finds a mount of this device that satisfies `filter` in this process's mount namespace.
+    pub(super) fn mount_here(&self, filter: impl Fn(&Mount) -> bool) -> io::Result<Option<Mount>> {
+        Ok(mounts::ours()?.into_iter().find(|mount| filter(mount) && self.is_of(mount)))
     }
 
-    /// Its mount in a mount namespace other than this process's.
+    /// Finds a mount of this device in another mount namespace.
     pub(super) fn mount_elsewhere(&self) -> Option<Elsewhere> {
         mounts::elsewhere().into_iter().find(|found| self.is_of(&found.mount))
     }
 
-    /// Where it is mounted apart from this place, as far as this machine knows, in a sentence.
+    /// Describes a mount of this device on this machine other than the one at `mount_point`.
     pub(super) fn mounted_besides(&self, mount_point: &Path) -> io::Result<Option<String>> {
         let name = self.path().display();
         if let Some(mount) = self.mount_here(|mount| mount.at != mount_point)? {
-            return Ok(Some(format!("{name} is mounted at {} already", mount.at.display())));
+            return Ok(Some(format!("{name} is already mounted at {}", mount.at.display())));
         }
         if let Self::Image(_) = self {
-            // A file of the same name may be another one there. Its loop device will tell.
+            // In another namespace, the same path may be a different file. The loop device is checked later.
             return Ok(None);
         }
         Ok(self.mount_elsewhere().map(|found| {
             let (at, pid) = (found.mount.at.display(), found.pid);
-            format!("{name} is mounted at {at} already, as process {pid} sees it")
+            format!("{name} is already mounted at {at} in the mount namespace of process {pid}")
         }))
     }
 
-    /// Who uses it though it is not mounted here, in a sentence.
+    /// Returns a message if the kernel has claimed the block device.
     pub(super) fn in_use(&self) -> io::Result<Option<String>> {
         let Self::Block(path) = self else { return Ok(None) };
         let name = path.display();
-        let why = || format!("{name} is in use: mounted, or a part of another device (`lsblk {name}`)");
+        let why = || format!("{name} is in use, either mounted or as part of another device; see `lsblk {name}`");
         Ok(is_claimed(path)?.then(why))
     }
 }
 
-/// Whether the kernel uses a block device: it refuses to open it exclusively for anybody else then.
+/// Whether the kernel has claimed a block device, in which case an exclusive open fails.
 pub(super) fn is_claimed(path: &Path) -> rustix::io::Result<bool> {
     match rustix::fs::open(path, OFlags::RDONLY | OFlags::EXCL | OFlags::CLOEXEC, Mode::empty()) {
         Ok(_) => Ok(false),
@@ -97,7 +97,7 @@ pub(super) fn is_claimed(path: &Path) -> rustix::io::Result<bool> {
     }
 }
 
-/// The loop devices over a file of this name. A container may have another file of the same name.
+/// Returns the loop devices whose backing file has this path. In a container, that may be a different file.
 pub(super) fn loops(file: &Path) -> Vec<PathBuf> {
     let all = fs::read_dir("/sys/block").into_iter().flatten().flatten();
     let over = all.filter(|entry| {
@@ -107,7 +107,7 @@ pub(super) fn loops(file: &Path) -> Vec<PathBuf> {
     over.map(|entry| Path::new("/dev").join(entry.file_name())).collect()
 }
 
-/// Its number, as `major:minor`.
+/// Returns the `major:minor` number of a block device.
 pub(super) fn number(path: &Path) -> Option<String> {
     let metadata = fs::metadata(path).ok()?;
     let number = metadata.rdev();

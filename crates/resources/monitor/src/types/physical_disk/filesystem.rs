@@ -1,4 +1,4 @@
-//! Recognises the file system of a device by its first bytes, and says how it is checked.
+//! Detects the file system of a device from its superblock, and selects the program that checks it.
 
 use std::fs::File;
 use std::io;
@@ -8,16 +8,16 @@ use std::path::Path;
 /// A file system that was recognised on a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Filesystem {
-    /// The type, as a mount wants it.
+    /// The file system type, as passed to `mount`.
     pub(super) kind: &'static str,
-    /// Whether it notices by itself that another machine has mounted it (ext4's multi-mount protection).
+    /// Whether the file system detects a mount on another machine (ext4's multi-mount protection).
     pub(super) is_guarded: bool,
 }
 
-/// Reads it; nothing: none that is known here.
+/// Detects the file system on `device`. Returns `None` if the type is unknown.
 pub(super) fn probe(device: &Path) -> io::Result<Option<Filesystem>> {
     let file = File::open(device)?;
-    // btrfs, the last of them, ends its mark at 64 KiB + 72.
+    // The magic number of btrfs is the furthest from the start, and ends at 64 KiB + 72.
     let mut head = vec![0; (64 << 10) + 128];
     let mut filled = 0;
     while filled < head.len() {
@@ -32,12 +32,12 @@ pub(super) fn probe(device: &Path) -> io::Result<Option<Filesystem>> {
 }
 
 fn recognise(head: &[u8]) -> Option<Filesystem> {
-    let has = |at: usize, mark: &[u8]| head.get(at..at + mark.len()) == Some(mark);
+    let has = |at: usize, magic: &[u8]| head.get(at..at + magic.len()) == Some(magic);
     let number = |at: usize| Some(u32::from_le_bytes(head.get(at..at + 4)?.try_into().ok()?));
     let plain = |kind| Some(Filesystem { kind, is_guarded: false });
     if has(1024 + 56, &[0x53, 0xef]) {
         let (journal, incompatible) = (number(1024 + 92)? & 0x4 != 0, number(1024 + 96)?);
-        // Extents, 64 bits, multi-mount protection, flexible groups: what only ext4 understands.
+        // Features that only ext4 supports: extents, 64bit, mmp and flex_bg.
         let kind = match (incompatible & 0x3c0 != 0, journal) {
             (true, _) => "ext4",
             (false, true) => "ext3",
@@ -57,13 +57,13 @@ fn recognise(head: &[u8]) -> Option<Filesystem> {
     None
 }
 
-/// Whether a device that says `found` may be mounted as `wanted`.
+/// Whether a file system of type `found` can be mounted as `wanted`.
 pub(super) fn may_be(found: &str, wanted: &str) -> bool {
     found == wanted || found.starts_with("ext") && wanted.starts_with("ext")
 }
 
-/// The program that checks and repairs it without asking, and its arguments. File systems that mend
-/// themselves when they are mounted have none.
+/// Returns the program and option for an unattended check and repair. File systems that recover when they are mounted
+/// have none.
 pub(super) fn checker(kind: &str) -> Option<(&'static str, &'static str)> {
     match kind {
         "ext2" | "ext3" | "ext4" => Some(("e2fsck", "-p")),
@@ -72,12 +72,12 @@ pub(super) fn checker(kind: &str) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// What an administrator looks into when it is damaged.
+/// Returns instructions for repairing a corrupt file system manually.
 pub(super) fn by_hand(kind: &str) -> &'static str {
     match kind {
-        "xfs" => "look with `xfs_repair -n` what is damaged, repair with `xfs_repair`",
-        "btrfs" => "look with `btrfs check` what is damaged, save what can be read with `btrfs restore`",
-        _ => "the kernel's log (`dmesg`) says what is damaged; repair it with the `fsck` of its type",
+        "xfs" => "inspect the damage with `xfs_repair -n`, then repair it with `xfs_repair`",
+        "btrfs" => "inspect the damage with `btrfs check`, and recover readable data with `btrfs restore`",
+        _ => "see the kernel log (`dmesg`) for the damage, then repair the file system with its `fsck`",
     }
 }
 
@@ -87,8 +87,8 @@ mod tests {
 
     fn check(marks: &[(usize, &[u8])], expected: Option<&str>) {
         let mut head = vec![0; (64 << 10) + 128];
-        for (at, mark) in marks {
-            head[*at..*at + mark.len()].copy_from_slice(mark);
+        for (at, magic) in marks {
+            head[*at..*at + magic.len()].copy_from_slice(magic);
         }
         assert_eq!(recognise(&head).map(|found| found.kind), expected);
     }

@@ -1,10 +1,10 @@
-//! Finds out what on this node still uses a disk that is not mounted at its mount point.
+//! Finds any remaining use, on this node, of a disk that is not mounted at its mount point.
 //!
-//! No list of mounts shows everything. A file system that was detached with `umount -l` lives on until
-//! its last file is closed, and a container keeps the mounts that it copied. The kernel itself knows: it
-//! refuses to open a device exclusively while a file system uses it. The lists only say who it is.
+//! No mount table is complete. A file system that was detached with `umount -l` stays active until its last file is
+//! closed, and a container keeps the mounts that it inherited. The reliable test is an exclusive open, which the kernel
+//! refuses while a file system uses the device. The mount tables are read only to identify the user.
 //!
-//! A process that can write to the device past every file system counts too.
+//! A process that has the raw device open for writing also counts as a user.
 
 use super::device::{Device, is_claimed, loops, number};
 use super::online::call;
@@ -18,25 +18,25 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// A mount leaves the kernel's list a moment before its device is free, and so do the files of a process
-/// that has ended.
+/// A mount disappears from the mount table shortly before its device is released, and so do the open files of a
+/// process that has exited.
 const RELEASED_WITHIN: Duration = Duration::from_millis(250);
 
-/// From one look to the next.
+/// Interval between checks while waiting for the device to be released.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// `losetup` asks the kernel a few questions.
+/// Timeout for `losetup`, which only queries the kernel.
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
 
-/// What uses the disk.
+/// A remaining use of a disk.
 pub(super) struct Holder {
-    /// In a sentence, with the next command.
+    /// A message that describes the use and suggests a command.
     pub(super) why: String,
-    /// Processes whose end sets the disk free.
+    /// The processes that must exit for the disk to be released.
     pub(super) users: Vec<User>,
 }
 
-/// What uses this disk, or a loop device over it; nothing: another node may mount it.
+/// Finds a use of the disk or of a loop device on top of it. `None` means that another node may mount the disk.
 pub(super) fn find(device: &Device) -> io::Result<Option<Holder>> {
     if let Device::Block(path) = device
         && let Some(holder) = of_block_device(path)?
@@ -51,13 +51,13 @@ pub(super) fn find(device: &Device) -> io::Result<Option<Holder>> {
     Ok(None)
 }
 
-/// The loop devices over this file or device.
+/// Returns the loop devices that are backed by this file or device.
 fn loops_over(path: &Path) -> Vec<PathBuf> {
     let named = loops(path);
     if named.is_empty() {
         return named;
     }
-    // `losetup` compares the files themselves, not only their names.
+    // `losetup` compares the identity of the files, not only their paths.
     let file = path.as_os_str();
     let arguments = ["--noheadings".as_ref(), "--output=NAME".as_ref(), "--associated".as_ref(), file];
     match Handle::current().block_on(call("losetup", arguments, LISTED_WITHIN)) {
@@ -81,48 +81,48 @@ fn of_block_device(path: &Path) -> io::Result<Option<Holder>> {
     let writers = users::writers(path);
     let why = || {
         let who = users::listed(&writers);
-        format!("{name} is not mounted, but open for writing: end {who}")
+        format!("{name} is not mounted but is open for writing; stop {who}")
     };
-    // It may be an administrator's repair, which is not to be cut short.
+    // List no processes to kill: the writer may be an administrator's repair, which must not be interrupted.
     Ok((!writers.is_empty()).then(|| Holder { why: why(), users: Vec::new() }))
 }
 
-/// Whether a file system, a swap area or the like is on it.
+/// Whether the device has an active file system, swap area or similar.
 fn is_in_use(path: &Path) -> io::Result<bool> {
     match is_claimed(path) {
-        // A path of a multipath device always belongs to that: what counts is whether that one is used.
+        // A path of a multipath device is always claimed, so check whether the multipath device is in use.
         Ok(true) => match above(path).as_slice() {
             [] => Ok(true),
-            above => above.iter().try_fold(false, |used, one| Ok(used || is_in_use(Path::new(one))?)),
+            above => above.iter().try_fold(false, |used, upper| Ok(used || is_in_use(Path::new(upper))?)),
         },
         Ok(false) => Ok(false),
         Err(error @ (Errno::ACCESS | Errno::PERM)) => Err(error.into()),
-        // The kernel looks at claims first: there was none, and the device is dead or gone.
+        // The kernel checks claims first, so there was none, and the device has failed or is missing.
         Err(_) => Ok(false),
     }
 }
 
-/// The devices that are made of this one.
+/// Returns the devices that are stacked on this one.
 fn above(path: &Path) -> Vec<String> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let all = fs::read_dir(format!("/sys/class/block/{name}/holders")).into_iter().flatten().flatten();
     all.map(|entry| format!("/dev/{}", entry.file_name().to_string_lossy())).collect()
 }
 
-/// Who makes the kernel use it.
+/// Identifies the mount or the processes that keep the device claimed.
 fn claimed_by(path: &Path) -> io::Result<Holder> {
     let name = path.display();
     let device = Device::Block(path.to_owned());
     if let Some(mount) = device.mount_here(|_| true)? {
         let at = mount.at.display();
-        let why = format!("{name} is still mounted at {at}: `umount {at}`");
+        let why = format!("{name} is still mounted at {at}; run `umount {at}`");
         return Ok(Holder { why, users: Vec::new() });
     }
     if let Some(found) = device.mount_elsewhere() {
         let (at, pid) = (found.mount.at.display(), found.pid);
         let why = format!(
-            "{name} is still mounted at {at} for process {pid} ({}), which has mounts of its own: end it, or \
-             `nsenter --mount --target {pid} umount {at}`",
+            "{name} is still mounted at {at} in the mount namespace of process {pid} ({}); stop the process, \
+             or run `nsenter --mount --target {pid} umount {at}`",
             users::command(pid)
         );
         return Ok(Holder { why, users: Vec::new() });
@@ -130,11 +130,11 @@ fn claimed_by(path: &Path) -> io::Result<Holder> {
     let users = number(path).map(|number| users::device_users(&number)).unwrap_or_default();
     let why = match users.as_slice() {
         [] => format!(
-            "{name} is still in use, by nobody that can be seen: `lsblk {name}` and `swapon` say more"
+            "{name} is still in use, but not by any visible process; check `lsblk {name}` and `swapon`"
         ),
         users => {
             let who = users::listed(users);
-            format!("{name} is mounted nowhere any more, but its file system is still in use, by {who}")
+            format!("{name} is no longer mounted, but its file system is still in use by {who}")
         }
     };
     Ok(Holder { why, users })

@@ -1,4 +1,4 @@
-//! The kernel's list of mounts. No file system is touched by reading the lists.
+//! Reads the kernel's mount tables, which does not access any mounted file system.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,49 +10,49 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mount {
     pub(super) id: u64,
-    /// The number of what is mounted, as `major:minor`.
+    /// The `major:minor` number of the mounted device.
     pub(super) device: String,
     pub(super) at: PathBuf,
     pub(super) source: PathBuf,
     pub(super) use_is: Use,
 }
 
-/// What it can be used for.
+/// The access that a mount allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use {
-    /// Reading and writing.
+    /// Read-write.
     Writing,
-    /// Reading: it was mounted like that, or mounted anew.
+    /// Read-only: mounted or remounted that way.
     Reading,
-    /// Hardly anything: its file system met an error and protects what is there. ext4 says this with
-    /// words of its own from Linux 6.12 on, while every other sign still speaks of writing.
+    /// The file system has shut down after an error to protect its data. Since Linux 6.12, ext4 shows this with
+    /// separate mount options, while the mount still appears to be read-write.
     Stopped,
 }
 
-/// A mount that a process sees, which does not see ours.
+/// A mount in another mount namespace, with a process in that namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Elsewhere {
     pub(super) mount: Mount,
     pub(super) pid: i32,
 }
 
-/// What this process sees, in the order in which it was mounted.
+/// Returns the mounts of this process's namespace, in mount order.
 pub(super) fn ours() -> io::Result<Vec<Mount>> {
     Ok(read(&fs::read("/proc/self/mountinfo")?))
 }
 
-/// What is mounted last, and so seen, at this path.
+/// Returns the topmost mount at `path`.
 pub(super) fn at(path: &Path) -> io::Result<Option<Mount>> {
     Ok(ours()?.into_iter().rfind(|mount| mount.at == path))
 }
 
-/// What others see, of whose mounts we see nothing: containers, services with private mounts. One
-/// process stands for all that see the same.
+/// Returns the mounts of all other mount namespaces, such as containers and services with private mounts. Each
+/// namespace is read through one of its processes.
 pub(super) fn elsewhere() -> Vec<Elsewhere> {
     let mut seen: BTreeSet<PathBuf> = fs::read_link("/proc/self/ns/mnt").into_iter().collect();
     let mut all = Vec::new();
     for pid in processes() {
-        // A process that has ended, or whose files are not for us to see, is left out.
+        // Skip processes that have exited or are not accessible.
         let Ok(namespace) = fs::read_link(format!("/proc/{pid}/ns/mnt")) else { continue };
         if seen.insert(namespace)
             && let Ok(list) = fs::read(format!("/proc/{pid}/mountinfo"))
@@ -63,7 +63,7 @@ pub(super) fn elsewhere() -> Vec<Elsewhere> {
     all
 }
 
-/// The numbers of all processes.
+/// Returns the IDs of all processes.
 pub(super) fn processes() -> Vec<i32> {
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
@@ -80,7 +80,7 @@ fn line(line: &[u8]) -> Option<Mount> {
     let dash = fields.iter().skip(6).position(|field| *field == b"-")? + 6;
     let has = |options: &[u8], word: &[u8]| options.split(|byte| *byte == b',').any(|found| found == word);
     let (of_mount, of_filesystem) = (*fields.get(5)?, *fields.get(dash + 3)?);
-    let use_is = if has(of_filesystem, b"emergency_ro") || has(of_filesystem, b"shutdown") {
+    let access = if has(of_filesystem, b"emergency_ro") || has(of_filesystem, b"shutdown") {
         Use::Stopped
     } else if has(of_mount, b"ro") || has(of_filesystem, b"ro") {
         Use::Reading
@@ -88,7 +88,7 @@ fn line(line: &[u8]) -> Option<Mount> {
         Use::Writing
     };
     Some(Mount {
-        use_is,
+        use_is: access,
         id: text(fields.first()?)?.parse().ok()?,
         device: text(fields.get(2)?)?,
         at: path(fields.get(4)?),
@@ -96,7 +96,7 @@ fn line(line: &[u8]) -> Option<Mount> {
     })
 }
 
-/// Spaces, tabs, line ends and backslashes are written as octal numbers.
+/// Decodes the octal escapes for spaces, tabs, newlines and backslashes.
 fn path(field: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(field.len());
     let mut rest = field;

@@ -1,8 +1,7 @@
-//! Notices of the kernel: that something was mounted or unmounted, and that a file system met an error.
+//! Kernel notifications of mount table changes and file system errors.
 //!
-//! Of mounts it says only that the list is another one now; so the list is read again. Of errors it says
-//! so of file systems that tell it (ext4; others in later kernels), to whoever has marked them, which
-//! needs root. Where that is not to be had, the looks find it out.
+//! A mount notification has no details, so the table is read again. Errors are reported through fanotify, which needs
+//! root and file system support (ext4; others in later kernels). Without it, the regular health checks detect them.
 
 use super::{Looked, Sight};
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
@@ -17,35 +16,35 @@ use tokio::net::UnixStream;
 use tokio::net::unix::pipe::Receiver;
 use tokio::time::sleep;
 
-/// With an error's notice comes the identity of what it struck. The kernel wants that to be asked for.
+/// Error events identify the affected file, and the kernel requires this flag for them.
 const WITH_IDENTITY: u32 = 0x200;
 
-/// The kernel gives notice of an error before it acts on it: between them it writes the error down on
-/// the disk, which may be slow, or have broken.
+/// Delays before each check after an error event. The kernel sends the event before it acts on the error, and in
+/// between it records the error on the disk, which may be slow or broken.
 const AFTER_AN_ERROR: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(100), Duration::from_secs(1)];
 
-/// Waits until the disk is not mounted any more as it should be, and says how it is.
-pub(super) async fn lost(looked: &Looked) -> io::Result<Outcome> {
-    // Listens first, so that nothing happens between the look and the wait.
+/// Waits until the disk is no longer mounted and healthy, and returns its state.
+pub(super) async fn lost(resource: &Looked) -> io::Result<Outcome> {
+    // Subscribe before reading the state, so that no change is missed.
     let mounts = Mounts::open()?;
-    let errors = looked.beside(|disk| {
+    let errors = resource.beside(|disk| {
         let Sight::Ours(mount, _) = disk.look()? else { return Ok(None) };
         Ok(errors_of(&mount.at))
     });
     let errors = errors.await.ok().flatten().and_then(|fd| Receiver::from_owned_fd_unchecked(fd).ok());
     loop {
-        let state = state(looked).await;
+        let state = state(resource).await;
         if !state.is_good() {
             return Ok(state);
         }
-        let struck = tokio::select! {
+        let had_error = tokio::select! {
             changed = mounts.changed() => changed.map(|()| false)?,
             () = error(errors.as_ref()) => true,
         };
-        for pause in AFTER_AN_ERROR.into_iter().filter(|_| struck) {
+        for pause in AFTER_AN_ERROR.into_iter().filter(|_| had_error) {
             sleep(pause).await;
-            let state = self::state(looked).await;
+            let state = self::state(resource).await;
             if !state.is_good() {
                 return Ok(state);
             }
@@ -53,11 +52,10 @@ pub(super) async fn lost(looked: &Looked) -> io::Result<Outcome> {
     }
 }
 
-/// The kernel's list of mounts, as something that says when it is another one.
+/// Watches the kernel's mount table for changes.
 ///
-/// It can always be read, and wakes whoever waits for that at each change. So what tokio remembers of it
-/// is wiped after each wait. A socket is the form in which tokio lets that be done without `unsafe`;
-/// nothing is read from this one, or written to it.
+/// The file is always readable and wakes its waiters at every change, so tokio's cached readiness is cleared after
+/// each wait. Wrapping the file as a socket allows that without `unsafe`; nothing is read from or written to it.
 struct Mounts(UnixStream);
 
 impl Mounts {
@@ -75,28 +73,28 @@ impl Mounts {
     }
 }
 
-async fn state(looked: &Looked) -> Outcome {
-    looked.beside(|disk| Ok(disk.state(false))).await.unwrap_or_else(|outcome| outcome)
+async fn state(resource: &Looked) -> Outcome {
+    resource.beside(|disk| Ok(disk.state(false))).await.unwrap_or_else(|outcome| outcome)
 }
 
-/// Something that becomes readable when the file system that is mounted there meets an error.
-fn errors_of(place: &Path) -> Option<OwnedFd> {
+/// Returns a fanotify descriptor that becomes readable when the file system at `mount_point` has an error.
+fn errors_of(mount_point: &Path) -> Option<OwnedFd> {
     let flags = InitFlags::FAN_CLOEXEC | InitFlags::FAN_NONBLOCK | InitFlags::from_bits_retain(WITH_IDENTITY);
     let group = Fanotify::init(flags, EventFFlags::O_RDONLY).ok()?;
     let marked = MarkFlags::FAN_MARK_ADD | MarkFlags::FAN_MARK_FILESYSTEM;
-    group.mark(marked, MaskFlags::FAN_FS_ERROR, CWD, Some(place)).ok()?;
+    group.mark(marked, MaskFlags::FAN_FS_ERROR, CWD, Some(mount_point)).ok()?;
     Some(group.into())
 }
 
-/// The next error. What it was the kernel's log says.
+/// Waits for the next error event. The details are in the kernel log.
 async fn error(errors: Option<&Receiver>) {
     let Some(errors) = errors else { return std::future::pending().await };
-    let mut notice = [0; 4096];
+    let mut buffer = [0; 4096];
     loop {
         if errors.readable().await.is_err() {
             return std::future::pending().await;
         }
-        match errors.try_read(&mut notice) {
+        match errors.try_read(&mut buffer) {
             Ok(_) => return,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(_) => return std::future::pending().await,

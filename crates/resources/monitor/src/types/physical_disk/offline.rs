@@ -1,4 +1,4 @@
-//! Takes a disk offline: unmounts it, whoever still uses it, and gives its reservation up.
+//! Takes a disk offline: terminates the processes that use it, unmounts it and releases its reservation.
 
 use super::device::Device;
 use super::holder::Holder;
@@ -13,25 +13,25 @@ use rustix::process::{Pid, Signal};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Who uses it has so long to end when told to, but no longer than half of the deadline.
+/// Maximum time between SIGTERM and SIGKILL. It is also limited to half of the deadline.
 const GRACE_MAX: Duration = Duration::from_secs(5);
 
-/// From one try to the next.
+/// Delay between unmount attempts.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Before the deadline so much is left to say who is in the way.
+/// Part of the deadline that is reserved for reporting what blocks the unmount.
 const LAST_WORDS: Duration = Duration::from_millis(250);
 
-/// What cannot be ended may end by itself within this: what was killed, a container that stops.
+/// Time to wait for a holder that cannot be signalled to go away, such as a killed process or a stopping container.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// What a try came to.
+/// The result of an unmount attempt.
 enum Try {
-    /// Nothing on this node uses it any more.
+    /// The disk is no longer in use on this node.
     Gone,
-    /// It is mounted, and these use it.
+    /// The disk is still mounted and in use by these processes.
     Busy(Mount, Vec<User>),
-    /// It is not mounted here any more, and in use all the same.
+    /// The disk is no longer mounted at its mount point, but is still in use.
     Held(Holder),
 }
 
@@ -45,87 +45,87 @@ impl Try {
     }
 }
 
-pub(super) async fn offline(looked: &Looked, deadline: Duration, by_force: bool) -> Result<Outcome, Outcome> {
+pub(super) async fn offline(resource: &Looked, deadline: Duration, force: bool) -> Result<Outcome, Outcome> {
     let began = Instant::now();
-    let grace = if by_force { Duration::ZERO } else { GRACE_MAX.min(deadline / 2) };
-    let most = deadline.saturating_sub(LAST_WORDS);
-    let enough = if by_force { most / 2 } else { most };
-    let (mut told, mut ended) = (false, Vec::<User>::new());
-    let in_the_way = loop {
-        let found = looked.beside(attempt).await?;
+    let grace = if force { Duration::ZERO } else { GRACE_MAX.min(deadline / 2) };
+    let time_limit = deadline.saturating_sub(LAST_WORDS);
+    let retry_limit = if force { time_limit / 2 } else { time_limit };
+    let (mut sent_sigterm, mut terminated) = (false, Vec::<User>::new());
+    let blocker = loop {
+        let found = resource.beside(attempt).await?;
         if let Try::Gone = found {
-            let ended = match ended.as_slice() {
+            let terminated = match terminated.as_slice() {
                 [] => String::new(),
-                ended => format!("ended because they used it: {}", users::listed(ended)),
+                terminated => format!("terminated the processes that used the disk: {}", users::listed(terminated)),
             };
-            let left = release(looked, most.saturating_sub(began.elapsed())).await;
-            let said: Vec<String> = [ended, left].into_iter().filter(|text| !text.is_empty()).collect();
-            return Ok(Outcome { text: said.join("; "), ..Outcome::done() });
+            let left = release(resource, time_limit.saturating_sub(began.elapsed())).await;
+            let messages: Vec<String> = [terminated, left].into_iter().filter(|text| !text.is_empty()).collect();
+            return Ok(Outcome { text: messages.join("; "), ..Outcome::done() });
         }
         let users = found.users();
         for user in users {
-            if !ended.contains(user) {
-                ended.push(user.clone());
+            if !terminated.contains(user) {
+                terminated.push(user.clone());
             }
         }
         if began.elapsed() >= grace {
             signal(users, Signal::KILL);
-        } else if !told && !users.is_empty() {
+        } else if !sent_sigterm && !users.is_empty() {
             signal(users, Signal::TERM);
-            told = true;
+            sent_sigterm = true;
         }
-        let is_hopeless = matches!(&found, Try::Held(holder) if holder.users.is_empty());
-        let enough = if is_hopeless { enough.min(grace.max(SETTLE)) } else { enough };
-        if began.elapsed() + AGAIN >= enough {
+        let cannot_signal = matches!(&found, Try::Held(holder) if holder.users.is_empty());
+        let retry_limit = if cannot_signal { retry_limit.min(grace.max(SETTLE)) } else { retry_limit };
+        if began.elapsed() + AGAIN >= retry_limit {
             break found;
         }
         sleep(AGAIN).await;
     };
-    let (mount, users) = match in_the_way {
+    let (mount, users) = match blocker {
         Try::Gone => return Ok(Outcome::done()),
         Try::Held(holder) => return Err(Outcome::failed(Failure::Generic, holder.why)),
         Try::Busy(mount, users) => (mount, users),
     };
-    Err(still_mounted(looked, mount, &users, by_force).await)
+    Err(still_mounted(resource, mount, &users, force).await)
 }
 
-/// Gives the reservation up, and says so if it is left. That is no failure: nothing uses the disk here any more, and the
-/// next node to mount it removes the reservation.
-async fn release(looked: &Looked, limit: Duration) -> String {
-    let released = looked.beside(|disk| {
+/// Releases the reservation, and returns a message if it remains. That is not a failure: the disk is no longer in use
+/// on this node, and the next node to mount it removes the reservation.
+async fn release(resource: &Looked, limit: Duration) -> String {
+    let released = resource.beside(|disk| {
         let Ok(device) = Device::find(&disk.device) else { return Ok(()) };
         disk.reservation.release(&device).map_err(|why| Outcome::failed(Failure::Generic, why))
     });
     let why = match timeout(limit, released).await {
         Ok(Ok(())) => return String::new(),
         Ok(Err(outcome)) => outcome.text,
-        Err(_) => "the disk does not answer".to_owned(),
+        Err(_) => "the disk is not responding".to_owned(),
     };
-    format!("its reservation is left until another node mounts it: {why}")
+    format!("the reservation remains until another node mounts the disk: {why}")
 }
 
-/// Says who keeps it from being unmounted. By force, it is at least taken out of the tree.
-async fn still_mounted(looked: &Looked, mount: Mount, users: &[User], by_force: bool) -> Outcome {
+/// Returns a failure that names the users of the mount. With `force`, also detaches the mount (lazy unmount).
+async fn still_mounted(resource: &Looked, mount: Mount, users: &[User], force: bool) -> Outcome {
     let who = match users {
-        [] => "nobody that can be seen: the kernel itself (a swap file, an NFS export, a loop device), or \
-               another mount namespace"
+        [] => "the kernel (a swap file, an NFS export or a loop device) or another mount namespace; no \
+               process that uses it was found"
             .to_owned(),
         users => users::listed(users),
     };
     let at = mount.at.display().to_string();
-    if !by_force {
-        return Outcome::failed(Failure::Generic, format!("{at} is still in use, by {who}"));
+    if !force {
+        return Outcome::failed(Failure::Generic, format!("{at} is still in use by {who}"));
     }
-    // Nobody can open anything there any more. What is open stays open, so this is no success.
-    let detached = match looked.beside(move |_| Ok(unmount(&mount.at, UnmountFlags::DETACH))).await {
+    // A lazy unmount prevents new opens, but open files stay open, so the outcome is still a failure.
+    let detached = match resource.beside(move |_| Ok(unmount(&mount.at, UnmountFlags::DETACH))).await {
         Ok(detached) => detached,
         Err(outcome) => return outcome,
     };
-    let detached = if detached.is_ok() { "was taken out of the tree, but is" } else { "is" };
-    Outcome::failed(Failure::Generic, format!("{at} {detached} still in use, by {who}"))
+    let detached = if detached.is_ok() { "was detached (lazy unmount), but is" } else { "is" };
+    Outcome::failed(Failure::Generic, format!("{at} {detached} still in use by {who}"))
 }
 
-/// Unmounts all that is ours at the mount point.
+/// Unmounts all mounts of this disk at the mount point.
 fn attempt(disk: &Disk) -> Result<Try, Outcome> {
     loop {
         let mount = match disk.look()? {
@@ -133,12 +133,12 @@ fn attempt(disk: &Disk) -> Result<Try, Outcome> {
             Sight::Ours(mount, _) | Sight::Orphan(mount, _) => mount,
         };
         match unmount(&mount.at, UnmountFlags::empty()) {
-            // The next look says whether there is one more below it.
+            // The next iteration finds any further mount underneath.
             Ok(()) | Err(Errno::INVAL | Errno::NOENT) => {}
             Err(Errno::BUSY) => {
                 if let Some(inner) = within(&mount)? {
                     let (inner, at) = (inner.at.display(), mount.at.display());
-                    let why = format!("{inner} is mounted within {at}; take that offline first");
+                    let why = format!("{inner} is mounted below {at}; take that mount offline first");
                     return Err(Outcome::failed(Failure::Generic, why));
                 }
                 let users = users::mount_users(&mount);
@@ -149,15 +149,15 @@ fn attempt(disk: &Disk) -> Result<Try, Outcome> {
     }
 }
 
-/// Something mounted within it.
+/// Finds a mount below `mount`.
 fn within(mount: &Mount) -> Result<Option<Mount>, Outcome> {
-    let all = mounts::ours().map_err(|error| failed("read the list of mounts", error))?;
+    let all = mounts::ours().map_err(|error| failed("read the mount table", error))?;
     Ok(all.into_iter().find(|other| other.at != mount.at && other.at.starts_with(&mount.at)))
 }
 
-/// Signals those processes, and nobody who has got the number of one that ended.
+/// Signals the processes through pidfds, to avoid signalling a process that has reused a PID.
 fn signal(users: &[User], signal: Signal) {
-    // The first process of a machine or a container is not ours to end.
+    // Never signal the init process of the machine or container.
     for user in users.iter().filter(|user| user.pid > 1) {
         if let Some(process) = Pid::from_raw(user.pid).and_then(Watched::open) {
             let _ = process.signal(signal);

@@ -12,23 +12,23 @@ use std::ffi::CString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Where programs of the system are.
+/// The directories that are searched for system programs.
 const FOLDERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 
 /// A device that may be mounted.
 struct Ready {
     device: Device,
     kind: String,
-    /// Whether its file system notices another machine.
+    /// Whether the file system has multi-mount protection.
     is_guarded: bool,
 }
 
-pub(super) async fn online(looked: &Looked, deadline: Duration) -> Result<Outcome, Outcome> {
-    let (ready, standing) = match looked.beside(prepare).await? {
-        Prepared::Mounted(standing) => return Ok(Outcome { text: standing.text(), ..Outcome::done() }),
-        Prepared::Ready(ready, standing) => (ready, standing),
+pub(super) async fn online(resource: &Looked, deadline: Duration) -> Result<Outcome, Outcome> {
+    let (ready, reservation_state) = match resource.beside(prepare).await? {
+        Prepared::Mounted(reservation_state) => return Ok(Outcome { text: reservation_state.text(), ..Outcome::done() }),
+        Prepared::Ready(ready, reservation_state) => (ready, reservation_state),
     };
-    let repaired = match filesystem::checker(&ready.kind).filter(|_| looked.disk.check) {
+    let repaired = match filesystem::checker(&ready.kind).filter(|_| resource.disk.check) {
         Some((program, argument)) => check(program, argument, ready.device.path(), deadline).await?,
         None => None,
     };
@@ -36,64 +36,64 @@ pub(super) async fn online(looked: &Looked, deadline: Duration) -> Result<Outcom
     match device {
         Device::Block(path) => {
             let kind = kind.clone();
-            looked.beside(move |disk| mount(disk, &path, &kind, is_guarded)).await?;
+            resource.beside(move |disk| mount(disk, &path, &kind, is_guarded)).await?;
         }
         Device::Image(file) => {
-            let shown = attach(&file, deadline).await?;
-            let (path, kind) = (shown.clone(), kind.clone());
-            // One that somebody else uses is left as it is.
-            looked.beside(move |disk| free(disk, &Device::Block(path))).await?;
-            let path = shown.clone();
-            let mounted = looked.beside(move |disk| mount(disk, &path, &kind, is_guarded)).await;
-            // One that is mounted stays until it is unmounted, and goes then; one that is not goes now.
-            detach(&shown, deadline).await?;
+            let loop_device = attach(&file, deadline).await?;
+            let (path, kind) = (loop_device.clone(), kind.clone());
+            // Do not touch a loop device that is already in use.
+            resource.beside(move |disk| free(disk, &Device::Block(path))).await?;
+            let path = loop_device.clone();
+            let mounted = resource.beside(move |disk| mount(disk, &path, &kind, is_guarded)).await;
+            // A mounted loop device is released when it is unmounted; an unmounted one is released now.
+            detach(&loop_device, deadline).await?;
             mounted?;
         }
     }
     let repaired = repaired.unwrap_or_else(Outcome::done);
-    let unknown = "no multi-mount protection: whether another machine has it mounted too is not known";
-    let is_guarded = is_guarded || standing == Standing::Reserved;
+    let unknown = "no multi-mount protection, so a simultaneous mount on another machine cannot be detected";
+    let is_guarded = is_guarded || reservation_state == Standing::Reserved;
     let unknown = if is_guarded { String::new() } else { format!("{kind} has {unknown}") };
-    let said = [repaired.text, standing.text(), unknown].into_iter().filter(|text| !text.is_empty());
-    let said: Vec<String> = said.collect();
-    Ok(Outcome { text: said.join("; "), ..Outcome::done() }.with_output(&repaired.output))
+    let messages = [repaired.text, reservation_state.text(), unknown].into_iter().filter(|text| !text.is_empty());
+    let messages: Vec<String> = messages.collect();
+    Ok(Outcome { text: messages.join("; "), ..Outcome::done() }.with_output(&repaired.output))
 }
 
-/// A device that was looked at, and reserved where it can be.
+/// A device that has been inspected, and reserved if possible.
 enum Prepared {
-    /// It is mounted already.
+    /// The device is already mounted.
     Mounted(Standing),
-    /// It may be checked and mounted.
+    /// The device can be checked and mounted.
     Ready(Ready, Standing),
 }
 
-/// A device that was looked at.
+/// A device that has been inspected.
 enum Found {
     Mounted(Device),
     Unused(Ready),
 }
 
-/// Looks at everything that speaks against a mount, and then reserves the disk: a look must not take it from anybody.
+/// Checks all preconditions for mounting and only then reserves the disk, so that a failed check preempts no node.
 fn prepare(disk: &Disk) -> Result<Prepared, Outcome> {
     Ok(match look(disk)? {
         Found::Mounted(device) => {
-            let standing = disk.reservation.standing(&device);
-            Prepared::Mounted(standing.map_err(|why| Outcome::failed(Failure::Generic, why))?)
+            let reservation_state = disk.reservation.standing(&device);
+            Prepared::Mounted(reservation_state.map_err(|why| Outcome::failed(Failure::Generic, why))?)
         }
         Found::Unused(ready) => {
-            let standing = disk.reservation.take(&ready.device)?;
-            Prepared::Ready(ready, standing)
+            let reservation_state = disk.reservation.take(&ready.device)?;
+            Prepared::Ready(ready, reservation_state)
         }
     })
 }
 
 fn look(disk: &Disk) -> Result<Found, Outcome> {
-    let here = |why| Outcome::failed(Failure::Arguments, why);
+    let node_error = |why| Outcome::failed(Failure::Arguments, why);
     let refused = |why| Outcome::failed(Failure::Generic, why);
     let (device, is_here) = match disk.look()? {
-        Sight::Nothing => (Device::find(&disk.device).map_err(here)?, false),
+        Sight::Nothing => (Device::find(&disk.device).map_err(node_error)?, false),
         Sight::Ours(_, device) => (device, true),
-        Sight::Foreign(mount) => return Err(here(occupied(&mount))),
+        Sight::Foreign(mount) => return Err(node_error(occupied(&mount))),
         Sight::Orphan(_, why) => return Err(refused(why)),
     };
     if is_here {
@@ -106,13 +106,13 @@ fn look(disk: &Disk) -> Result<Found, Outcome> {
     let kind = match (disk.filesystem.clone(), found) {
         (None, None) => {
             let why = format!(
-                "{name} holds no file system that is known here, or one whose superblock is damaged: \
-                 `wipefs {name}` shows what is there; set `filesystem` if it is of another type"
+                "{name} has an unknown file system or a damaged superblock; inspect it with `wipefs {name}`, \
+                 and set `filesystem` if the type is not detected automatically"
             );
-            return Err(here(why));
+            return Err(node_error(why));
         }
         (Some(wanted), Some(Filesystem { kind, .. })) if !filesystem::may_be(kind, &wanted) => {
-            return Err(here(format!("{name} holds {kind}, not {wanted}")));
+            return Err(node_error(format!("{name} contains {kind}, not {wanted}")));
         }
         (Some(wanted), _) => wanted,
         (None, Some(Filesystem { kind, .. })) => kind.to_owned(),
@@ -120,51 +120,51 @@ fn look(disk: &Disk) -> Result<Found, Outcome> {
     Ok(Found::Unused(Ready { device, kind, is_guarded }))
 }
 
-/// It is not mounted at another place.
+/// Checks that the device is not mounted anywhere else.
 fn besides(disk: &Disk, device: &Device) -> Result<(), Outcome> {
-    match device.mounted_besides(&disk.place()).map_err(|error| failed("read the lists of mounts", error))? {
+    match device.mounted_besides(&disk.place()).map_err(|error| failed("read the mount tables", error))? {
         Some(why) => Err(Outcome::failed(Failure::Generic, why)),
         None => Ok(()),
     }
 }
 
-/// Nobody uses it.
+/// Checks that the device is not in use.
 fn free(disk: &Disk, device: &Device) -> Result<(), Outcome> {
     besides(disk, device)?;
-    match device.in_use().map_err(|error| failed("ask who uses the device", error))? {
+    match device.in_use().map_err(|error| failed("determine whether the device is in use", error))? {
         Some(why) => Err(Outcome::failed(Failure::Generic, why)),
         None => Ok(()),
     }
 }
 
-/// A loop device over the file: the one that a monitor left behind when it was ended here, or a new one.
+/// Returns a loop device for `file`: the one that an interrupted monitor left behind, or a new one.
 async fn attach(file: &Path, deadline: Duration) -> Result<PathBuf, Outcome> {
     let arguments = ["--find".as_ref(), "--nooverlap".as_ref(), "--show".as_ref(), file.as_os_str()];
     let ended = call("losetup", arguments, deadline).await?;
-    let shown = ended.output.trim();
-    if ended.how == RunEnd::Exited(0) && shown.starts_with("/dev/") {
-        return Ok(shown.into());
+    let loop_device = ended.output.trim();
+    if ended.how == RunEnd::Exited(0) && loop_device.starts_with("/dev/") {
+        return Ok(loop_device.into());
     }
-    let why = format!("no loop device for {}", file.display());
+    let why = format!("cannot attach a loop device to {}", file.display());
     Err(Outcome::failed(Failure::Generic, why).with_output(&ended.output))
 }
 
-async fn detach(shown: &Path, deadline: Duration) -> Result<(), Outcome> {
-    let ended = call("losetup", ["--detach".as_ref(), shown.as_os_str()], deadline).await?;
+async fn detach(loop_device: &Path, deadline: Duration) -> Result<(), Outcome> {
+    let ended = call("losetup", ["--detach".as_ref(), loop_device.as_os_str()], deadline).await?;
     if ended.how == RunEnd::Exited(0) {
         return Ok(());
     }
-    let why = format!("cannot detach {}", shown.display());
+    let why = format!("cannot detach {}", loop_device.display());
     Err(Outcome::failed(Failure::Generic, why).with_output(&ended.output))
 }
 
-/// Runs a program of the system.
+/// Runs a system program.
 pub(super) async fn call<const N: usize>(
     program: &str,
     arguments: [&std::ffi::OsStr; N],
     deadline: Duration,
 ) -> Result<Ended, Outcome> {
-    let found = FOLDERS.iter().map(|folder| Path::new(folder).join(program)).find(|path| path.exists());
+    let found = FOLDERS.iter().map(|dir| Path::new(dir).join(program)).find(|path| path.exists());
     let missing = || Outcome::failed(Failure::NotInstalled, format!("`{program}` is not installed"));
     let mut job = Job::new(found.ok_or_else(missing)?).env("PATH", FOLDERS.join(":")).env("LC_ALL", "C");
     for argument in arguments {
@@ -176,25 +176,25 @@ pub(super) async fn call<const N: usize>(
 fn mount(disk: &Disk, device: &Path, kind: &str, is_guarded: bool) -> Result<(), Outcome> {
     let point = disk.mount_point.display();
     std::fs::create_dir_all(&disk.mount_point).map_err(|error| match disk.mount_point.exists() {
-        true => Outcome::failed(Failure::Arguments, format!("`mount_point`: {point} is no folder")),
-        false => failed(format!("make {point}"), error),
+        true => Outcome::failed(Failure::Arguments, format!("`mount_point`: {point} is not a directory")),
+        false => failed(format!("create {point}"), error),
     })?;
-    let (flags, own) = options::mount_options(kind, &disk.options);
-    let own = CString::new(own).map_err(|error| failed("use `options`", error))?;
-    rustix::mount::mount(device, &disk.mount_point, kind, flags, own.as_c_str()).map_err(|error| {
+    let (flags, fs_options) = options::mount_options(kind, &disk.options);
+    let fs_options = CString::new(fs_options).map_err(|error| failed("use `options`", error))?;
+    rustix::mount::mount(device, &disk.mount_point, kind, flags, fs_options.as_c_str()).map_err(|error| {
         let (failure, hint) = match error {
-            Errno::NODEV => (Failure::NotInstalled, "this kernel has no such file system"),
+            Errno::NODEV => (Failure::NotInstalled, "the kernel does not support this file system"),
             Errno::BUSY if is_guarded => (Failure::Generic, "another machine has it mounted"),
-            // What file systems say of themselves: "structure needs cleaning", and a wrong checksum.
+            // File systems report corruption with these: "structure needs cleaning" and a bad checksum.
             Errno::UCLEAN | Errno::BADMSG => (Failure::Corrupt, filesystem::by_hand(kind)),
             Errno::INVAL => (
                 Failure::Generic,
-                "an option that it does not know, or a damaged superblock; the kernel's log (`dmesg`) says which",
+                "an option is unknown or the superblock is damaged; see the kernel log (`dmesg`)",
             ),
-            _ => (Failure::Generic, "the kernel's log (`dmesg`) says more"),
+            _ => (Failure::Generic, "see the kernel log (`dmesg`)"),
         };
         let name = device.display();
-        let with = own.to_string_lossy();
+        let with = fs_options.to_string_lossy();
         let with = if with.is_empty() { String::new() } else { format!(" with `{with}`") };
         Outcome::failed(failure, format!("cannot mount {name} as {kind}{with} at {point}: {error}; {hint}"))
     })

@@ -1,22 +1,22 @@
-//! Options of a mount: those that are the kernel's, and those that are the file system's.
+//! Splits mount options into kernel flags and file system options.
 
 use rustix::mount::MountFlags;
 
-/// The kernel's part, and that of a file system of this type as it takes it: with commas between.
+/// Returns the mount flags and the comma-separated options for a file system of type `kind`.
 ///
-/// An ext file system is told to stop at an error, unless something else is said: what it does by itself
-/// is to go on, with a damaged file system, as if nothing had been.
+/// ext file systems get `errors=remount-ro` unless `errors=` is set, because by default they continue to write to a
+/// corrupt file system.
 pub(super) fn mount_options(kind: &str, options: &[String]) -> (MountFlags, String) {
-    let (flags, mut own) = split(options);
-    if kind.starts_with("ext") && !own.split(',').any(|option| option.starts_with("errors=")) {
-        own += if own.is_empty() { "errors=remount-ro" } else { ",errors=remount-ro" };
+    let (flags, mut fs_options) = split(options);
+    if kind.starts_with("ext") && !fs_options.split(',').any(|option| option.starts_with("errors=")) {
+        fs_options += if fs_options.is_empty() { "errors=remount-ro" } else { ",errors=remount-ro" };
     }
-    (flags, own)
+    (flags, fs_options)
 }
 
 fn split(options: &[String]) -> (MountFlags, String) {
     let mut flags = MountFlags::empty();
-    let mut own = Vec::new();
+    let mut fs_options = Vec::new();
     for option in options.iter().flat_map(|option| option.split(',')).map(str::trim) {
         match option {
             "ro" => flags |= MountFlags::RDONLY,
@@ -36,16 +36,16 @@ fn split(options: &[String]) -> (MountFlags, String) {
             "relatime" => flags |= MountFlags::RELATIME,
             "strictatime" => flags |= MountFlags::STRICTATIME,
             "lazytime" => flags |= MountFlags::LAZYTIME,
-            // Words for those who read /etc/fstab.
+            // These options matter only to programs that read /etc/fstab.
             "" | "defaults" | "auto" | "noauto" | "nofail" | "_netdev" | "nouser" => {}
             word if word.starts_with("x-") => {}
-            own_word => own.push(own_word),
+            fs_option => fs_options.push(fs_option),
         }
     }
-    (flags, own.join(","))
+    (flags, fs_options.join(","))
 }
 
-/// Whether it is mounted for reading only.
+/// Whether the options request a read-only mount.
 pub(super) fn is_read_only(options: &[String]) -> bool {
     split(options).0.contains(MountFlags::RDONLY)
 }
@@ -58,9 +58,9 @@ mod tests {
     fn each_gets_its_own() {
         let options =
             ["noatime,data=ordered", "ro", "errors=panic", "x-systemd.automount"].map(str::to_owned);
-        let (flags, own) = split(&options);
+        let (flags, fs_options) = split(&options);
         assert_eq!(flags, MountFlags::NOATIME | MountFlags::RDONLY);
-        assert_eq!(own, "data=ordered,errors=panic");
+        assert_eq!(fs_options, "data=ordered,errors=panic");
         assert_eq!(mount_options("ext4", &options).1, "data=ordered,errors=panic");
         assert_eq!(mount_options("ext4", &["acl".to_owned()]).1, "acl,errors=remount-ro");
         assert_eq!(

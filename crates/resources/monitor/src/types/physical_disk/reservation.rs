@@ -1,13 +1,13 @@
-//! The reservation of a disk for the node that has it mounted.
+//! The persistent reservation of a disk for the node that has it mounted.
 //!
-//! It is taken before the file system is checked and mounted, and given up after it was unmounted. From then on the disk
-//! refuses the writes of every other node, also of one that was cut off and believes that it still owns the group.
+//! The reservation is taken before the file system is checked and mounted, and released after the unmount. While it is
+//! held, the disk rejects writes from all other nodes, including a partitioned node that still acts as the owner.
 //!
-//! Keys are made of the cluster's id and the node's number, so they are the same after a restart. A node removes the
-//! keys of other nodes of its cluster, and none else: a disk that another cluster has reserved is left alone.
+//! A key consists of the cluster ID and the node number, so it is the same after a restart. A node preempts only the
+//! keys of other nodes of its own cluster, and never touches a disk that another cluster has reserved.
 //!
-//! A file in the monitor's folder records that the mounted disk was reserved. It tells a reservation that was lost, after
-//! which another node may have written, from a disk that was mounted before the cluster took reservations.
+//! A marker file in the monitor's runtime directory records that the mounted disk was reserved. It distinguishes a lost
+//! reservation, after which another node may have written, from a disk mounted before the cluster used reservations.
 
 use super::device::Device;
 use crate::kind::MonitorContext;
@@ -27,7 +27,7 @@ pub(super) struct Reservation {
     is_wanted: bool,
     /// Exists while the mounted disk is reserved for this node.
     record: PathBuf,
-    /// The error with which the disk refused to be reserved. It is not asked again before the next start.
+    /// The error with which the disk rejected the reservation. It is not attempted again before the next start.
     refusal: Mutex<Option<String>>,
     context: Arc<MonitorContext>,
 }
@@ -36,21 +36,21 @@ pub(super) struct Reservation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Standing {
     Reserved,
-    /// For this reason it is not.
+    /// Not reserved, for the given reason.
     Unreserved(String),
-    /// For this reason the disk does not say.
+    /// The reservation cannot be read, for the given reason.
     Unknown(String),
-    /// No cluster takes reservations here, so there is nothing to say.
+    /// The node is not in a cluster that uses reservations, so there is nothing to report.
     Untold,
 }
 
 impl Standing {
-    /// The words for the resource's status.
+    /// Returns the text for the resource's status.
     pub(super) fn text(&self) -> String {
         match self {
             Self::Reserved => "reserved for this node".to_owned(),
             Self::Unreserved(why) => format!("not reserved: {why}"),
-            Self::Unknown(why) => format!("whether it is reserved for this node is not known: {why}"),
+            Self::Unknown(why) => format!("cannot read the reservation: {why}"),
             Self::Untold => String::new(),
         }
     }
@@ -62,13 +62,13 @@ impl Reservation {
             None => true,
             Some(Value::Text(text)) if text == "auto" => true,
             Some(Value::Text(text)) if text == "off" => false,
-            Some(_) => return Err(super::given::wrong("reservation", "is neither \"auto\" nor \"off\"")),
+            Some(_) => return Err(super::given::wrong("reservation", "must be \"auto\" or \"off\"")),
         };
         let record = context.place.run_dir.join("reserved-disk").join(instance.id.file_name());
         Ok(Self { is_wanted, record, refusal: Mutex::default(), context: context.clone() })
     }
 
-    /// Reserves a device that is about to be mounted. The error is why it must not be.
+    /// Reserves a device that is about to be mounted. After an error, the device must not be mounted.
     pub(super) fn take(&self, device: &Device) -> Result<Standing, Outcome> {
         let Some(member) = self.member() else { return Ok(Standing::Untold) };
         self.remove_record().map_err(|why| Outcome::failed(Failure::Generic, why))?;
@@ -93,7 +93,7 @@ impl Reservation {
                 Ok(Standing::Reserved)
             }
             Err(ReservationError::Unsupported { why, .. }) => Ok(Standing::Unreserved(why)),
-            // Some disks list registrations and accept none.
+            // Some disks can list registrations but reject new ones.
             Err(error @ ReservationError::Refused { .. }) if member.is_alone_on(&disk) => {
                 *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
                 Ok(Standing::Unreserved(error.to_string()))
@@ -102,7 +102,7 @@ impl Reservation {
         }
     }
 
-    /// Whether a mounted device is still reserved for this node. The error is why it must not be used any more.
+    /// Checks whether a mounted device is still reserved for this node. After an error, it must no longer be used.
     pub(super) fn standing(&self, device: &Device) -> Result<Standing, String> {
         let Some(member) = self.member() else { return Ok(Standing::Untold) };
         if !self.is_wanted {
@@ -115,27 +115,27 @@ impl Reservation {
         let found = match disk.registrations() {
             Ok(found) => found,
             Err(ReservationError::Unsupported { why, .. }) => return Ok(Standing::Unreserved(why)),
-            // A dead disk is found out by reading from it.
+            // A failed disk is detected by the read check, not here.
             Err(error) => return Ok(Standing::Unknown(error.to_string())),
         };
         let is_recorded = self.record.exists();
         match member.judge(&found, is_recorded) {
             Judgement::Ours => Ok(Standing::Reserved),
             Judgement::Foreign(key) => {
-                Ok(Standing::Unreserved(format!("another cluster's key {key} holds it")))
+                Ok(Standing::Unreserved(format!("another cluster's key {key} holds the reservation")))
             }
             Judgement::Lost(why) => Err(format!("{} {why}", device.path().display())),
             Judgement::Free => {
                 let refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                // Mounted before the cluster took reservations. It is no failure if it cannot be reserved now.
+                // The disk was mounted before the cluster used reservations, so failing to reserve it is not an error.
                 let taken = refusal.map_or_else(|| self.take(device), |why| Ok(Standing::Unreserved(why)));
                 Ok(taken.unwrap_or_else(|outcome| Standing::Unreserved(outcome.text)))
             }
         }
     }
 
-    /// Gives the reservation up, after the device was unmounted. The error is why it is still there: the next node to
-    /// mount the disk removes it.
+    /// Releases the reservation after the device was unmounted. After an error the reservation remains, and the next
+    /// node to mount the disk removes it.
     pub(super) fn release(&self, device: &Device) -> Result<(), String> {
         self.remove_record()?;
         let disk = shared_disk(device).ok().or_else(|| partitioned_disk(device));
@@ -147,8 +147,8 @@ impl Reservation {
     }
 
     fn write_record(&self) -> Result<(), Outcome> {
-        let made = self.record.parent().map_or(Ok(()), fs::create_dir_all);
-        let written = made.and_then(|()| fs::write(&self.record, ""));
+        let created = self.record.parent().map_or(Ok(()), fs::create_dir_all);
+        let written = created.and_then(|()| fs::write(&self.record, ""));
         written.map_err(|error| super::failed(format!("write {}", self.record.display()), error))
     }
 
@@ -161,7 +161,7 @@ impl Reservation {
         }
     }
 
-    /// This node as a member of a cluster that takes reservations.
+    /// Returns this node's reservation identity, if its cluster uses reservations.
     fn member(&self) -> Option<Member> {
         Member::new(&self.context.cluster_facts().cluster, &self.context.place.node)
     }
@@ -169,10 +169,10 @@ impl Reservation {
 
 const OFF: &str = "`reservation` is \"off\"";
 
-/// The disk of a device. The error is why it cannot be reserved.
+/// Opens the disk of a device for reservation commands. The error explains why it cannot be reserved.
 fn shared_disk(device: &Device) -> Result<SharedDisk, String> {
     match device {
-        Device::Image(_) => Err("it is an image file".to_owned()),
+        Device::Image(_) => Err("the device is an image file".to_owned()),
         Device::Block(path) => SharedDisk::open(path).map_err(|error| match error {
             ReservationError::Unsupported { why, .. } => why,
             other => other.to_string(),
@@ -191,8 +191,8 @@ fn partitioned_disk(device: &Device) -> Option<SharedDisk> {
 fn refused(error: &ReservationError) -> Outcome {
     let next = match error {
         ReservationError::Foreign { device, .. } => format!(
-            ", which is none of this cluster's: another cluster or program uses it, as `sg_persist --in \
-             --read-full-status {}` shows; if that is intended, set `reservation = \"off\"`",
+            ", which does not belong to this cluster; another cluster or program uses the disk (see \
+             `sg_persist --in --read-full-status {}`); if that is intended, set `reservation = \"off\"`",
             device.display()
         ),
         _ => String::new(),
@@ -200,7 +200,7 @@ fn refused(error: &ReservationError) -> Outcome {
     Outcome::failed(Failure::Generic, format!("{error}{next}"))
 }
 
-/// This node and its cluster, as their keys name them.
+/// This node's reservation key, and the data needed to map other keys to nodes.
 struct Member {
     own: Key,
     cluster_mark: u32,
@@ -213,11 +213,11 @@ struct Member {
 #[derive(Debug, PartialEq, Eq)]
 enum Judgement {
     Ours,
-    /// Nobody has reserved it, and this node never had.
+    /// The disk is not reserved, and this node had no reservation.
     Free,
-    /// A key of another cluster holds it, and this node never did.
+    /// Another cluster holds the reservation, and this node had none.
     Foreign(Key),
-    /// Another node may have written to it: the rest of a sentence about the device.
+    /// Another node may have written to the disk. Contains a phrase that follows the device name.
     Lost(String),
 }
 
@@ -225,34 +225,34 @@ impl Member {
     fn new(cluster: &Cluster, node: &str) -> Option<Self> {
         let cluster_mark = mark(cluster.reserves_disks?);
         let number = |number: u64| u32::try_from(number).ok().filter(|number| *number > 0);
-        let members = cluster.nodes.iter().filter_map(|one| Some((number(one.number)?, one.name.clone())));
+        let members = cluster.nodes.iter().filter_map(|member| Some((number(member.number)?, member.name.clone())));
         let names: BTreeMap<u32, String> = members.collect();
         let own = names.iter().find(|(_, name)| *name == node).map(|(number, _)| *number)?;
         let online =
-            cluster.nodes.iter().filter(|one| one.online).filter_map(|one| number(one.number)).collect();
+            cluster.nodes.iter().filter(|member| member.online).filter_map(|member| number(member.number)).collect();
         Some(Self { own: Key::new(cluster_mark, own), cluster_mark, names, online })
     }
 
-    /// Whether a node of this cluster that is down or evicted holds the reservation. One that is online is not preempted
+    /// Whether a node of this cluster that is down or evicted holds the reservation. An online node is not preempted
     /// for a partition, because that would abort its writes to the other partitions.
     fn is_abandoned(&self, found: &Registrations) -> bool {
         let holder = found.holder.and_then(|holder| holder.key.node_number(self.cluster_mark));
         holder.is_some_and(|number| !self.online.contains(&number))
     }
 
-    /// Whether it is the key of another node of this cluster, or of one that has left it.
+    /// Whether `key` belongs to another current or former node of this cluster.
     fn is_rival(&self, key: Key) -> bool {
         key != self.own && key.node_number(self.cluster_mark).is_some()
     }
 
-    /// The owner of a key, in words.
+    /// Describes the owner of a key.
     fn owner(&self, key: Key) -> String {
         match key.node_number(self.cluster_mark) {
             Some(number) => match self.names.get(&number) {
                 Some(name) => name.clone(),
                 None => format!("node {number}, which has left the cluster,"),
             },
-            None => format!("the owner of the key {key}, which is none of this cluster's,"),
+            None => format!("key {key}, which does not belong to this cluster,"),
         }
     }
 
@@ -260,25 +260,25 @@ impl Member {
         match found.holder {
             Some(holder) if holder.key == self.own => Judgement::Ours,
             Some(holder) if is_recorded || self.is_rival(holder.key) => {
-                Judgement::Lost(format!("is reserved by another node now: {} has taken it", self.owner(holder.key)))
+                Judgement::Lost(format!("is now reserved by another node: {} has taken it", self.owner(holder.key)))
             }
             Some(holder) => Judgement::Foreign(holder.key),
             None if is_recorded => Judgement::Lost(
-                "is not reserved for this node any more: another node had it meanwhile, or somebody removed the \
-                 reservation; a new start mounts it anew"
+                "is no longer reserved for this node, because another node held it in the meantime or the \
+                 reservation was removed; restart the resource to mount it again"
                     .to_owned(),
             ),
             None => Judgement::Free,
         }
     }
 
-    /// Whether no other node of this cluster is registered, and the disk is reserved by nobody.
+    /// Whether the disk is unreserved and no other node of this cluster is registered.
     fn is_alone_on(&self, disk: &SharedDisk) -> bool {
         let found = disk.registrations();
         found.is_ok_and(|found| found.holder.is_none() && !found.keys.iter().any(|key| self.is_rival(*key)))
     }
 
-    /// Removes what a node of this cluster left when reservations were switched off: it would lock this node out.
+    /// Removes a leftover reservation of this cluster when reservations are off, because it would lock this node out.
     fn remove_reservation(&self, disk: &SharedDisk) -> Result<(), Outcome> {
         let Ok(found) = disk.registrations() else { return Ok(()) };
         if !found.holder.is_some_and(|holder| holder.key == self.own || self.is_rival(holder.key)) {
@@ -289,7 +289,7 @@ impl Member {
     }
 }
 
-/// The part of a cluster's id that its keys hold.
+/// Returns the first 32 bits of the cluster ID, which are part of every key.
 fn mark(cluster: ClusterId) -> u32 {
     let [a, b, c, d, ..] = cluster.0;
     u32::from_be_bytes([a, b, c, d])
@@ -350,14 +350,14 @@ mod tests {
         assert_eq!(n1.judge(&held(n1.own), true), Judgement::Ours);
         assert_eq!(n1.judge(&free, false), Judgement::Free);
         assert_eq!(n1.judge(&held(foreign), false), Judgement::Foreign(foreign));
-        for (found, is_recorded, says) in [
+        for (found, is_recorded, expected) in [
             (held(n2), true, "n2 has taken it"),
             (held(n2), false, "n2 has taken it"),
             (held(foreign), true, "key 0x9"),
-            (free, true, "another node had it meanwhile"),
+            (free, true, "another node held it in the meantime"),
         ] {
             let Judgement::Lost(why) = n1.judge(&found, is_recorded) else { panic!("{found:?}") };
-            assert!(why.contains(says), "{why}");
+            assert!(why.contains(expected), "{why}");
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Finds the processes that use a mounted file system.
 //!
-//! Only lists of the kernel are read, never the file system itself, so that a dead disk does not hold up
-//! whoever looks.
+//! Only `/proc` is read, never the file system itself, so that a failed disk does not block the caller.
 
 use super::mounts::{self, Mount};
 use rustix::fs::{AtFlags, CWD, StatxFlags, major, minor, statx};
@@ -10,11 +9,11 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 
-/// A process that uses it.
+/// A process that uses a file system or device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct User {
     pub(super) pid: i32,
-    /// What it is called.
+    /// The process name.
     pub(super) command: String,
 }
 
@@ -24,10 +23,10 @@ impl fmt::Display for User {
     }
 }
 
-/// Names no more than these; the rest is counted.
+/// Maximum number of processes that a message names. The rest are counted.
 const NAMED_MAX: usize = 10;
 
-/// In a sentence.
+/// Formats the processes as a list for a message.
 pub(super) fn listed(users: &[User]) -> String {
     let named: Vec<_> = users.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     match users.len().saturating_sub(NAMED_MAX) {
@@ -36,51 +35,50 @@ pub(super) fn listed(users: &[User]) -> String {
     }
 }
 
-/// All processes with something of this mount open, mapped, or as a folder; this one excepted.
+/// Returns all other processes that have an open file, a mapping, or their working or root directory on this mount.
 pub(super) fn mount_users(mount: &Mount) -> Vec<User> {
     all(|pid| uses(pid, mount))
 }
 
-/// All processes with something of this device's file system open, mapped, or as a folder, though it is
-/// mounted nowhere; this one excepted. The number is `major:minor`.
+/// Like [`mount_users`], but for the file system of a device (`major:minor`) that is no longer mounted.
 pub(super) fn device_users(device: &str) -> Vec<User> {
     all(|pid| {
-        let folder = format!("/proc/{pid}");
-        let links = ["cwd", "root", "exe"].into_iter().map(|name| format!("{folder}/{name}"));
+        let dir = format!("/proc/{pid}");
+        let links = ["cwd", "root", "exe"].into_iter().map(|name| format!("{dir}/{name}"));
         links.chain(open_files(pid)).any(|link| is_on(&link, device))
-            || fs::read(format!("{folder}/maps")).is_ok_and(|maps| maps_device(&maps, device))
+            || fs::read(format!("{dir}/maps")).is_ok_and(|maps| maps_device(&maps, device))
     })
 }
 
-/// All processes that can write to the device itself, past its file system; this one excepted.
+/// Returns all other processes that have the raw device open for writing.
 pub(super) fn writers(device: &Path) -> Vec<User> {
     let Some(device) = super::device::number(device) else { return Vec::new() };
     all(|pid| open_files(pid).any(|link| writes_to(&link, &device)))
 }
 
 fn all(is_user: impl Fn(i32) -> bool) -> Vec<User> {
-    let own = i32::try_from(std::process::id()).unwrap_or(0);
+    let own_pid = i32::try_from(std::process::id()).unwrap_or(0);
     let all = mounts::processes().into_iter();
-    all.filter(|pid| *pid != own && is_user(*pid)).map(|pid| User { pid, command: command(pid) }).collect()
+    all.filter(|pid| *pid != own_pid && is_user(*pid)).map(|pid| User { pid, command: command(pid) }).collect()
 }
 
-/// Links to all that a process has open.
+/// Returns the `/proc` links of a process's open files.
 fn open_files(pid: i32) -> impl Iterator<Item = String> {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     files.filter_map(|file| file.path().into_os_string().into_string().ok())
 }
 
-/// Whether this link leads to a file of this device's file system.
+/// Whether `link` points to a file on the file system of `device`.
 fn is_on(link: &str, device: &str) -> bool {
-    // Pipes and sockets are on no disk, and have no path.
+    // Pipes and sockets are not on a disk and have no path.
     let has_path = fs::read_link(link).is_ok_and(|to| to.is_absolute());
-    // What the kernel knows by itself: a dead server is not asked.
+    // STATX_DONT_SYNC uses cached attributes, so an unreachable file server is not contacted.
     has_path
         && statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::TYPE)
             .is_ok_and(|file| format!("{}:{}", file.stx_dev_major, file.stx_dev_minor) == device)
 }
 
-/// Whether this link leads to this device itself, open for writing.
+/// Whether `link` is a descriptor of the raw device that is open for writing.
 fn writes_to(link: &str, device: &str) -> bool {
     const READ_ONLY: u32 = 0;
     const ACCESS_MODE: u32 = 3;
@@ -99,19 +97,19 @@ fn writes_to(link: &str, device: &str) -> bool {
 }
 
 fn uses(pid: i32, mount: &Mount) -> bool {
-    let folder = format!("/proc/{pid}");
-    let folder = Path::new(&folder);
-    let links = ["cwd", "root", "exe"].into_iter().filter_map(|name| fs::read_link(folder.join(name)).ok());
+    let dir = format!("/proc/{pid}");
+    let dir = Path::new(&dir);
+    let links = ["cwd", "root", "exe"].into_iter().filter_map(|name| fs::read_link(dir.join(name)).ok());
     links.into_iter().any(|to| to.starts_with(&mount.at))
-        || fs::read_dir(folder.join("fdinfo")).into_iter().flatten().flatten().any(|file| {
+        || fs::read_dir(dir.join("fdinfo")).into_iter().flatten().flatten().any(|file| {
             let info = fs::read_to_string(file.path()).unwrap_or_default();
             let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:"));
             id.and_then(|id| id.trim().parse().ok()) == Some(mount.id)
         })
-        || fs::read(folder.join("maps")).is_ok_and(|maps| maps_device(&maps, &mount.device))
+        || fs::read(dir.join("maps")).is_ok_and(|maps| maps_device(&maps, &mount.device))
 }
 
-/// Whether something of this device is mapped. The kernel writes its number in hexadecimal there.
+/// Whether `maps` contains a file on `device`. The kernel prints device numbers in hexadecimal there.
 fn maps_device(maps: &[u8], device: &str) -> bool {
     let number = |text: &str, radix| u32::from_str_radix(text, radix).ok();
     let pair = |text: &str, radix| {
@@ -125,7 +123,7 @@ fn maps_device(maps: &[u8], device: &str) -> bool {
     })
 }
 
-/// What a process is called.
+/// Returns the name of a process.
 pub(super) fn command(pid: i32) -> String {
     let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
     String::from_utf8_lossy(&name).trim_end().escape_debug().to_string()

@@ -1,4 +1,4 @@
-//! Holds all processes of a resource together, so that "nothing of it is left" can be known.
+//! Tracks all processes of a resource, so that a stop can verify that none remains.
 
 use process::{Cgroup, CgroupError, Identity, Job, Mark};
 use resource_api::ResourceId;
@@ -7,30 +7,30 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::fs;
 use std::path::PathBuf;
 
-/// All that a resource started.
+/// The set of all processes that a resource has started.
 #[derive(Debug, Clone)]
 pub(super) struct Hold {
-    /// By which what the resource started is found where there are no cgroups.
+    /// The environment variables that identify the processes if cgroups are unavailable.
     mark: Mark,
-    /// Its cgroup: the folder below which it is made, and its name there.
+    /// The parent directory and the name of the resource's cgroup.
     cgroup: Option<(PathBuf, String)>,
 }
 
 impl Hold {
     pub(super) fn new(id: &ResourceId, place: &Place) -> Self {
-        // Several nodes may share a machine, and names of resources with it; their folders they do not.
+        // Several nodes may share a machine and resource names, but their runtime directories differ.
         let mark = Mark::new([
             ("STEADFAST_RESOURCE".into(), id.to_string().into()),
             ("STEADFAST_RUN_DIR".into(), place.run_dir.clone().into()),
         ]);
-        let cgroup = place.cgroup.as_ref().map(|folder| (folder.clone(), id.file_name()));
+        let cgroup = place.cgroup.as_ref().map(|dir| (dir.clone(), id.file_name()));
         Self { mark, cgroup }
     }
 
-    /// The program, held by it.
+    /// Adds the cgroup and the identifying variables to `job`.
     pub(super) fn held(&self, job: Job) -> Result<Job, CgroupError> {
         let cgroup = match &self.cgroup {
-            Some((folder, name)) => Some(Cgroup::below(folder, name)?),
+            Some((dir, name)) => Some(Cgroup::below(dir, name)?),
             None => None,
         };
         let variables = self.mark.variables().iter();
@@ -38,16 +38,16 @@ impl Hold {
         Ok(Job { cgroup, ..job })
     }
 
-    /// Who is in it, besides or with this process that it began with. Without a cgroup, a look at every
-    /// process of the machine.
+    /// Returns the PIDs in the set. `main` is the main process, if known. Without a cgroup, this scans all processes
+    /// of the machine.
     pub(super) fn members(&self, main: Option<Identity>) -> Vec<i32> {
         match self.made() {
             Some(cgroup) if cgroup.is_empty() => Vec::new(),
             Some(cgroup) => cgroup.pids(),
             None if self.cgroup.is_some() => Vec::new(),
             None => {
-                // A mark is lost where a program writes its title over its environment, as nginx does;
-                // a group is lost by whoever leaves it. Hardly anybody does both.
+                // A program loses the mark if it overwrites its environment with a title, as nginx does, and a
+                // process can leave the process group. Hardly any program does both.
                 let marked = self.mark.find().into_iter().map(|identity| identity.pid);
                 let group = main.map(group).unwrap_or_default();
                 let mut found: Vec<i32> = marked.chain(group).collect();
@@ -58,17 +58,17 @@ impl Hold {
         }
     }
 
-    /// Whether the last thread has left. A cgroup stops listing a dying process before its threads have closed its files.
+    /// Whether the last thread has exited. A cgroup stops listing a process before its threads have closed its files.
     pub(super) fn is_empty(&self, main: Option<Identity>) -> bool {
         self.made().map_or_else(|| self.members(main).is_empty(), |cgroup| cgroup.is_empty())
     }
 
-    /// Signals all in it, as they are at this moment.
+    /// Signals all processes that are currently in the set.
     pub(super) fn signal(&self, main: Option<Identity>, signal: Signal) {
         match self.made() {
             Some(cgroup) if signal == Signal::KILL && kill_all(&cgroup) => {}
-            // A number cannot be given to somebody else between the list and the signal without the
-            // machine making some tens of thousands of processes meanwhile.
+            // A PID can be reused between listing and signalling only if the machine creates tens of thousands of
+            // processes in that time.
             Some(cgroup) => {
                 for pid in cgroup.pids().into_iter().filter_map(Pid::from_raw) {
                     let _ = kill_process(pid, signal);
@@ -87,39 +87,39 @@ impl Hold {
         }
     }
 
-    /// Nobody is in it any more.
+    /// Removes the cgroup. Call this when the set is empty.
     pub(super) fn release(&self) {
         if let Some(cgroup) = self.made() {
-            // Somebody who entered just now is met by the next probe.
+            // If a process has just entered the cgroup, the next probe finds it.
             let _ = cgroup.remove();
         }
     }
 
-    /// Its cgroup, if it has been made.
+    /// Returns the cgroup if it exists.
     fn made(&self) -> Option<Cgroup> {
-        let (folder, name) = self.cgroup.as_ref()?;
-        folder.join(name).is_dir().then(|| Cgroup::below(folder, name).ok()).flatten()
+        let (dir, name) = self.cgroup.as_ref()?;
+        dir.join(name).is_dir().then(|| Cgroup::below(dir, name).ok()).flatten()
     }
 }
 
-/// All at once, where the kernel can (from 5.14).
+/// Kills all processes of the cgroup atomically. Returns `false` if that fails, as on kernels before 5.14.
 fn kill_all(cgroup: &Cgroup) -> bool {
     fs::write(cgroup.path().join("cgroup.kill"), "1").is_ok()
 }
 
-/// The running processes of the group that this one leads or led. While anybody is in it, the kernel gives
-/// its number to nobody else.
-fn group(of: Identity) -> Vec<i32> {
-    if Identity::from_pid(of.pid).is_some_and(|now| now != of) {
+/// Returns the running members of the process group that `leader` leads or led. The kernel does not reuse the ID
+/// while the group has members.
+fn group(leader: Identity) -> Vec<i32> {
+    if Identity::from_pid(leader.pid).is_some_and(|now| now != leader) {
         return Vec::new();
     }
     let pids = fs::read_dir("/proc").into_iter().flatten().flatten();
     pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .filter(|pid: &i32| {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-            // After the name: state, parent, group.
+            // The fields after the name are the state, the parent PID and the process group.
             let mut fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
-            fields.nth(2).and_then(|group| group.parse().ok()) == Some(of.pid)
+            fields.nth(2).and_then(|group| group.parse().ok()) == Some(leader.pid)
                 && Identity::from_pid(*pid).is_some()
         })
         .collect()

@@ -1,14 +1,13 @@
-//! The identity of a resource's process, in a file, so that a monitor that comes later finds it.
+//! Stores the identity of a resource's process in a file, so that a later monitor can adopt the process.
 //!
-//! A number alone is not enough: it is given again. With the moment of the start and the boot of the
-//! machine it names one process and no other, ever.
+//! A PID alone is not enough, because PIDs are reused. With the start time and the boot ID, it is unique.
 
 use process::Identity;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-/// The file that says which.
+/// The file that contains a process identity.
 #[derive(Debug, Clone)]
 pub(super) struct IdentityFile(PathBuf);
 
@@ -17,7 +16,7 @@ impl IdentityFile {
         Self(path)
     }
 
-    /// What it says; nothing, if it is not there, not whole, or of an earlier boot.
+    /// Reads the identity. Returns `None` if the file is missing, incomplete or from an earlier boot.
     pub(super) fn read(&self) -> Option<Identity> {
         let text = fs::read_to_string(&self.0).ok()?;
         let mut words = text.split_whitespace();
@@ -25,19 +24,19 @@ impl IdentityFile {
         (words.next() == Some(boot()?.as_str())).then_some(Identity { pid, started })
     }
 
-    /// Says so. A reader sees the old words or the new ones, never half of them.
+    /// Writes the identity atomically.
     pub(super) fn write(&self, identity: Identity) -> io::Result<()> {
-        if let Some(folder) = self.0.parent() {
-            fs::create_dir_all(folder)?;
+        if let Some(dir) = self.0.parent() {
+            fs::create_dir_all(dir)?;
         }
-        // `~` is in no name of a resource, so this is nobody's file.
+        // Resource names cannot contain `~`, so this is not the file of another resource.
         let new = self.0.with_added_extension("new~");
         let boot = boot().unwrap_or_default();
         fs::write(&new, format!("{} {} {boot}\n", identity.pid, identity.started))?;
         fs::rename(&new, &self.0)
     }
 
-    /// There is none any more.
+    /// Removes the file, if it exists.
     pub(super) fn remove(&self) -> io::Result<()> {
         match fs::remove_file(&self.0) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -56,8 +55,8 @@ mod tests {
 
     #[test]
     fn what_was_written_is_read_and_what_is_broken_or_of_another_boot_is_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("process/g+a");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("process/g+a");
         let file = IdentityFile::new(path.clone());
         assert!(file.read().is_none());
         file.remove().unwrap();

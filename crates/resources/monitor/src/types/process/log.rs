@@ -1,28 +1,26 @@
 //! The output of a program, in a file of bounded size.
 //!
-//! The program has the file itself as its standard output, not a pipe to this monitor: so it does not
-//! die of a closed pipe when the monitor does, and nothing it said on its way down is lost. The price is
-//! that nobody stands between it and the file. So the file is looked at every second, and more often
-//! while it grows fast; when it is too long, its end is copied aside and the file is cut to nothing. The
-//! program writes at the file's end wherever that is, and goes on. What it prints between the copy and
-//! the cut, some microseconds, is lost.
+//! The program writes directly to the file instead of a pipe to the monitor. It therefore gets no SIGPIPE when the
+//! monitor exits, and its last output is not lost. In exchange, the monitor must poll the size: every second, and more
+//! often while the file grows quickly. When the file is too large, its tail is copied to a backup and it is truncated.
+//! The program continues to append. Output from the few microseconds between the copy and the truncation is lost.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A day of a talkative service. A thousand such files are a gigabyte, on a disk or in memory.
+/// About one day of output of a verbose service. A thousand such files take one gigabyte of disk or memory.
 const LOG_MAX_BYTES: u64 = 1 << 20;
 
-/// What is kept of a file that is cut.
+/// The size of the tail that is kept when the file is truncated.
 const KEPT_BYTES: u64 = LOG_MAX_BYTES / 2;
 
-/// From one look at the size to the next.
+/// The normal interval between size checks.
 const CALM: Duration = Duration::from_secs(1);
 
-/// The same, of a file that grew much since the last look: a flood of a gigabyte a second is cut down
-/// before it takes more than some tens of megabytes.
+/// The interval between size checks once the file is large. It limits output of one gigabyte per second to a few tens
+/// of megabytes.
 const FLOOD: Duration = Duration::from_millis(20);
 
 /// The log of a resource.
@@ -36,15 +34,15 @@ impl Log {
         Self { file }
     }
 
-    /// What the program prints to.
+    /// Returns the file to which the program writes.
     pub(super) fn path(&self) -> &Path {
         &self.file
     }
 
-    /// A new life begins: what the last one said is laid aside.
+    /// Prepares for a new run by moving the previous log to the backup file.
     pub(super) fn begin(&self) -> io::Result<()> {
-        if let Some(folder) = self.file.parent() {
-            fs::create_dir_all(folder)?;
+        if let Some(dir) = self.file.parent() {
+            fs::create_dir_all(dir)?;
         }
         match fs::rename(&self.file, self.earlier()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -52,30 +50,30 @@ impl Log {
         }
     }
 
-    /// Cuts it, if it is too long; when to look again.
+    /// Truncates the log if it is too large. Returns the time until the next check.
     pub(super) fn keep_short(&self) -> Duration {
         let Ok(length) = fs::metadata(&self.file).map(|found| found.len()) else { return CALM };
         if length > LOG_MAX_BYTES {
-            // A log that cannot be copied is cut all the same: a full disk hurts more than a lost line.
+            // Truncate even if the copy fails: a full disk is worse than lost output.
             let _ = self.copy_end();
             let _ = File::options().write(true).open(&self.file).and_then(|file| file.set_len(0));
         }
         if length > LOG_MAX_BYTES / 8 { FLOOD } else { CALM }
     }
 
-    /// The end of it, for whoever has to know why the program ended.
+    /// Returns the tail of the log, to help explain why the program exited.
     pub(super) fn end(&self) -> String {
         self.last(resource_api::Outcome::OUTPUT_MAX_BYTES as u64)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .unwrap_or_default()
     }
 
-    /// How long it is.
+    /// Returns the size in bytes.
     pub(super) fn length(&self) -> u64 {
         fs::metadata(&self.file).map_or(0, |found| found.len())
     }
 
-    /// The end of it, but nothing from before it was so long. One that was cut meanwhile is new as a whole.
+    /// Returns the tail of the output after offset `length`. If the log was truncated since, all of it counts as new.
     pub(super) fn since(&self, length: u64) -> String {
         let now = self.length();
         let new = if now < length { now } else { now - length };
@@ -108,8 +106,8 @@ mod tests {
 
     #[test]
     fn a_flood_is_cut_its_end_is_kept_and_a_new_life_begins_with_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = Log::new(folder.path().join("log/g+a"));
+        let dir = tempfile::tempdir().unwrap();
+        let log = Log::new(dir.path().join("log/g+a"));
         log.begin().unwrap();
         assert_eq!(log.end(), "");
         fs::write(log.path(), "calm\n").unwrap();

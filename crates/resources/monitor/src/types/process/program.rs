@@ -1,15 +1,15 @@
-//! A program in the foreground, looked after: started, found again, ended whole.
+//! Supervises a foreground program: starts it, adopts it after a monitor restart, and stops it with all its children.
 //!
-//! `process` stands on it, and all types that run a server (`server.rs`): they say what is to be run.
+//! The `process` type and all types that run a server (`server.rs`) build on this, and supply the job to run.
 //!
-//! * **It outlives this monitor.** It prints to a file, and a file says which process it is. A monitor
-//!   that comes later finds it by that and watches it as if it had started it.
-//! * **It is ended whole.** What it forked is in its cgroup, or carries its mark; an end is done when
-//!   nobody of them is left, and no earlier.
-//! * **Its end is noticed at once**, by the kernel's handle on the process, whoever started it. How it
-//!   ended only its parent learns; of one that an earlier monitor started it is not known.
+//! * **The program outlives the monitor.** It writes its output to a file, and another file records its identity. A
+//!   later monitor uses that to find the process and watches it like its own child.
+//! * **All its processes are stopped.** Its children are in its cgroup or carry its mark, and a stop completes only
+//!   when none of them remains.
+//! * **Its exit is detected immediately** through a pidfd, whichever monitor started it. Only the parent gets the exit
+//!   status, so it is unknown for an adopted process.
 //!
-//! Restarting is not done here: the planner decides about it.
+//! This module never restarts a program; the planner decides that.
 
 use super::hold::Hold;
 use super::identity::IdentityFile;
@@ -28,25 +28,24 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A program that cannot read its configuration or bind its port ends within milliseconds. This is long
-/// enough to say so in the answer to `online`, and short enough not to be felt in a takeover. What ends
-/// later is noticed as an end.
+/// A program that cannot read its configuration or bind its port exits within milliseconds. This is long enough to
+/// report that in the outcome of `online`, and too short to slow a failover. A later exit is an ordinary failure.
 const SETTLE: Duration = Duration::from_millis(50);
 
-/// From a kill to nobody left. Longer waits only for a process in an uninterruptible system call.
+/// Time for all processes to exit after SIGKILL. Only a process in an uninterruptible system call takes longer.
 const KILL_WAIT: Duration = Duration::from_secs(5);
 
-/// Of a deadline, what is kept back for the kill and for the answer.
+/// Part of the deadline that is reserved for SIGKILL and for reporting the outcome.
 const RESERVE: Duration = Duration::from_secs(1);
 
-/// From one look at who is left to the next, once the program itself has ended.
+/// Interval between checks for remaining processes after the main process has exited.
 const LEFT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How a resource's program ended, while it is a child of this very monitor.
+/// Receives a description of the exit status of a program that is a child of this monitor.
 type Ending = watch::Receiver<Option<String>>;
 
-/// The children of this monitor, by resource: shared by all of a type, since a resource that is opened
-/// anew is still the parent's.
+/// The child processes of this monitor, by resource. Shared by all resources of a type, because a process remains a
+/// child of the monitor when its resource is opened again.
 #[derive(Debug, Clone, Default)]
 pub(in crate::types) struct Children(Arc<Mutex<BTreeMap<ResourceId, (Identity, Ending)>>>);
 
@@ -77,7 +76,7 @@ pub(in crate::types) struct Program {
 }
 
 impl Program {
-    /// That of this resource. Touches nothing.
+    /// Creates the handle for a resource's program, without any I/O.
     pub(in crate::types) fn new(
         id: &ResourceId,
         kind: &str,
@@ -96,18 +95,18 @@ impl Program {
         }
     }
 
-    /// Does it run? Looks everywhere.
+    /// Checks whether the program is running, and if not, whether any of its processes remain.
     pub(in crate::types) fn probe(&self) -> Outcome {
         match self.look() {
             running if running.is_good() => running,
             other => match self.members() {
                 none if none.is_empty() => other,
-                left => failed(format!("{}; of what it started, {} still run", other, Pids(&left))),
+                left => failed(format!("{}; {} that it started are still running", other, Pids(&left))),
             },
         }
     }
 
-    /// Does it run? Cheap: reads two small files.
+    /// Checks whether the main process is running. Cheap: reads two small files.
     pub(in crate::types) fn look(&self) -> Outcome {
         self.log.keep_short();
         match self.identity.read() {
@@ -117,19 +116,19 @@ impl Program {
         }
     }
 
-    /// Starts it, if it does not run. Whoever drops this before it is done has it killed.
+    /// Starts the program unless it is running. Dropping the future before it completes kills the program.
     pub(in crate::types) async fn start(&self, job: Job) -> Outcome {
         if self.look().is_good() {
             return Outcome::done();
         }
-        // Of an earlier life nothing must be left that holds its port or its files.
+        // Processes from a previous run could still hold the port or files.
         if let Err(why) = self.end_all(KILL_WAIT).await {
             return why;
         }
         if let Err(error) = self.log.begin() {
-            return failed(format!("cannot begin the log {}: {error}", self.log.path().display()));
+            return failed(format!("cannot create the log {}: {error}", self.log.path().display()));
         }
-        let unfinished = self.killed_if_dropped();
+        let kill_guard = self.killed_if_dropped();
         let identity = match self.spawn(job).await {
             Ok(identity) => identity,
             Err(why) => return why,
@@ -140,30 +139,30 @@ impl Program {
             let why = self.gone(identity);
             let left = self.members();
             let hint = match left.is_empty() {
-                true => "; it has to stay in the foreground".to_owned(),
+                true => "; the program must stay in the foreground".to_owned(),
                 false => format!(
-                    " and left {} behind, which were ended; it has to stay in the foreground (many programs \
-                     have an option for that)",
+                    " and left {} behind, which were killed; the program must stay in the foreground (many \
+                     programs have an option for that)",
                     Pids(&left)
                 ),
             };
-            let text = format!("it did not stay: {}{hint}", why.text);
+            let text = format!("the program exited immediately: {}{hint}", why.text);
             return match self.end_all(KILL_WAIT).await {
                 Ok(()) => failed(text).with_output(&why.output),
                 Err(other) => other,
             };
         }
-        unfinished.finished();
+        kill_guard.finished();
         Outcome::done()
     }
 
-    /// Ends it in order, and by force where order is not enough.
+    /// Stops the program with SIGTERM, followed by SIGKILL after the timeout.
     pub(in crate::types) async fn stop(&self, deadline: Duration) -> Outcome {
         let until =
             Instant::now() + deadline.saturating_sub(RESERVE.min(deadline / 2)).min(self.stop_timeout);
         if let Some(watched) = self.watched() {
             self.signal(Signal::TERM);
-            // It may be in no hold: then it was started before there was one.
+            // The main process is not in the process set if it was started before the set existed.
             let _ = watched.signal(Signal::TERM);
             let _ = tokio::time::timeout_at(until, watched.ended()).await;
         } else {
@@ -175,15 +174,15 @@ impl Program {
         self.kill().await
     }
 
-    /// Ends it at any price.
+    /// Kills all processes of the program with SIGKILL.
     pub(in crate::types) async fn kill(&self) -> Outcome {
         self.end_all(KILL_WAIT).await.err().unwrap_or_else(Outcome::done)
     }
 
-    /// Waits until it is not any more as it was, and keeps its log short meanwhile.
+    /// Waits until the main process exits, and limits the size of its log in the meantime.
     pub(in crate::types) async fn changed(&self) -> Outcome {
         let Some(identity) = self.identity.read() else {
-            // It has not been started: then nothing can change by itself.
+            // A program that has not been started cannot change state by itself.
             return pending().await;
         };
         if let Some(watched) = Watched::again(identity) {
@@ -191,23 +190,23 @@ impl Program {
             while timeout(self.log.keep_short(), &mut ended).await.is_err() {}
         }
         if let Some(mut ending) = self.children.ending(&self.id, identity) {
-            // The same event that ended the wait above brings it, a moment later.
+            // The exit status arrives shortly after the event that ended the wait above.
             let _ = timeout(SETTLE, ending.wait_for(Option::is_some)).await;
         }
         self.gone(identity)
     }
 
-    /// Its process, while it runs.
+    /// Returns a pidfd for the main process, if it is running.
     pub(in crate::types) fn watched(&self) -> Option<Watched> {
         Watched::again(self.identity.read()?)
     }
 
-    /// For a start that has more steps than [`Program::start`].
+    /// Returns a guard that kills the program when dropped, for a start with more steps than [`Program::start`].
     pub(in crate::types) fn killed_if_dropped(&self) -> KilledIfDropped<'_> {
         KilledIfDropped(Some(self))
     }
 
-    /// The end of what it printed.
+    /// Returns the tail of the program's output.
     pub(in crate::types) fn log_end(&self) -> String {
         self.log.end()
     }
@@ -217,32 +216,32 @@ impl Program {
         let job = self.hold.held(job).map_err(|error| failed(error.to_string()))?;
         let mut started = job.start().await.map_err(|error| refused(&error))?;
         let pid = started.pid().as_raw_nonzero().get();
-        let (say, ending) = watch::channel(None);
-        // One that has ended already has no moment of a start any more; no other has this number before
-        // it has been waited for, and that is done below.
+        let (exit_sender, ending) = watch::channel(None);
+        // A process that has already exited has no start time. Its PID cannot be reused before it is reaped, which
+        // happens below.
         let identity = Identity::from_pid(pid).unwrap_or(Identity { pid, started: 0 });
         self.children.set(&self.id, Some((identity, ending)));
         tokio::spawn(async move {
-            let how = started.ended().await.map_or_else(|error| error.to_string(), in_words);
-            say.send_replace(Some(how));
+            let exit_text = started.ended().await.map_or_else(|error| error.to_string(), in_words);
+            exit_sender.send_replace(Some(exit_text));
         });
         self.identity
             .write(identity)
-            .map_err(|error| failed(format!("cannot write down which process it is: {error}")))?;
+            .map_err(|error| failed(format!("cannot write the PID file: {error}")))?;
         Ok(identity)
     }
 
-    /// How much it has printed.
+    /// Returns the size of the program's log in bytes.
     pub(in crate::types) fn log_length(&self) -> u64 {
         self.log.length()
     }
 
-    /// What it printed since there was so much.
+    /// Returns the program's output after log offset `length`.
     pub(in crate::types) fn log_since(&self, length: u64) -> String {
         self.log.since(length)
     }
 
-    /// All that it started and that still runs, with it.
+    /// Returns the PIDs of the program and of all its running descendants.
     pub(in crate::types) fn members(&self) -> Vec<i32> {
         self.hold.members(self.identity.read())
     }
@@ -251,9 +250,9 @@ impl Program {
         self.hold.signal(self.identity.read(), signal);
     }
 
-    /// Kills all of it and forgets it.
-    async fn end_all(&self, at_most: Duration) -> Result<(), Outcome> {
-        let until = Instant::now() + at_most;
+    /// Kills all processes, waits for them to exit, and removes the cgroup and the identity file.
+    async fn end_all(&self, time_limit: Duration) -> Result<(), Outcome> {
+        let until = Instant::now() + time_limit;
         if let Some(watched) = self.watched() {
             let _ = watched.signal(Signal::KILL);
             self.signal(Signal::KILL);
@@ -263,10 +262,10 @@ impl Program {
             if Instant::now() >= until {
                 let left = self.members();
                 let left =
-                    if left.is_empty() { "its last threads".to_owned() } else { Pids(&left).to_string() };
+                    if left.is_empty() { "the remaining threads".to_owned() } else { Pids(&left).to_string() };
                 let text = format!(
-                    "{left} were killed and do not end, most likely in a system call that waits for a disk; \
-                     `cat /proc/PID/stack` tells for what"
+                    "{left} did not exit after SIGKILL and are probably blocked on disk I/O; run \
+                     `cat /proc/PID/stack` to see where"
                 );
                 return Err(failed(text));
             }
@@ -275,24 +274,24 @@ impl Program {
         }
         self.hold.release();
         self.children.set(&self.id, None);
-        let forget = |error: io::Error| failed(format!("cannot forget which process it was: {error}"));
+        let forget = |error: io::Error| failed(format!("cannot remove the PID file: {error}"));
         self.identity.remove().map_err(forget)
     }
 
-    /// It was this process, and is no more.
+    /// Builds the outcome for a main process that has exited.
     fn gone(&self, identity: Identity) -> Outcome {
-        let how = self.children.ending(&self.id, identity).and_then(|ending| ending.borrow().clone());
-        let how = how.unwrap_or_else(|| "ended; how, only its parent was told".to_owned());
-        let text = format!("process {} {how}", identity.pid);
+        let exit_text = self.children.ending(&self.id, identity).and_then(|ending| ending.borrow().clone());
+        let exit_text = exit_text.unwrap_or_else(|| "exited (the exit status is unknown)".to_owned());
+        let text = format!("process {} {exit_text}", identity.pid);
         Outcome { text, ..Outcome::not_running() }.with_output(&self.log.end())
     }
 }
 
-/// A start that nobody waits for any more leaves nothing behind.
+/// Kills the program when dropped, so that a cancelled start leaves no processes behind.
 pub(in crate::types) struct KilledIfDropped<'a>(Option<&'a Program>);
 
 impl KilledIfDropped<'_> {
-    /// It is to stay.
+    /// Disarms the guard, so that the program keeps running.
     pub(in crate::types) fn finished(mut self) {
         self.0 = None;
     }
@@ -306,7 +305,7 @@ impl Drop for KilledIfDropped<'_> {
     }
 }
 
-/// Numbers of processes, not too many of them.
+/// Displays the number of processes and the first few PIDs.
 struct Pids<'a>(&'a [i32]);
 
 impl std::fmt::Display for Pids<'_> {
@@ -323,13 +322,13 @@ fn failed(text: String) -> Outcome {
 
 fn in_words(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
-        (Some(code), _) => format!("ended with code {code}"),
-        (None, Some(signal)) => format!("was ended by signal {signal}{}", name(signal)),
-        (None, None) => "ended".to_owned(),
+        (Some(code), _) => format!("exited with code {code}"),
+        (None, Some(signal)) => format!("was killed by signal {signal}{}", name(signal)),
+        (None, None) => "exited".to_owned(),
     }
 }
 
-/// The signals that end programs in practice.
+/// Returns the name, in parentheses, of the signals that commonly kill programs.
 fn name(signal: i32) -> &'static str {
     match signal {
         1 => " (SIGHUP)",
@@ -346,23 +345,24 @@ fn name(signal: i32) -> &'static str {
     }
 }
 
-/// A program that could not be started: whether that is so until somebody mends this node.
+/// Classifies a spawn error, in particular whether it persists until an administrator repairs this node.
 fn refused(error: &SpawnError) -> Outcome {
     let SpawnError::Run { program, source } = error else { return failed(error.to_string()) };
     match source.kind() {
         io::ErrorKind::NotFound if program.exists() => Outcome::failed(
             Failure::NotInstalled,
-            format!("{error}: the file is there, so what is missing is the interpreter that it names"),
+            format!("{error}; the file exists, so its interpreter is missing"),
         ),
         io::ErrorKind::NotFound => Outcome::failed(Failure::NotInstalled, error.to_string()),
         io::ErrorKind::PermissionDenied => Outcome::failed(
             Failure::Permission,
-            format!("{error}; it must be a file that its user may execute: `chmod +x {}`", program.display()),
+            format!("{error}; the file must be executable by the user; run `chmod +x {}`", program.display()),
         ),
         _ if source.raw_os_error() == Some(rustix::io::Errno::NOEXEC.raw_os_error()) => Outcome::failed(
             Failure::Arguments,
             format!(
-                "{error}: no program for this machine; a script must begin with a line such as `#!/bin/sh`"
+                "{error}; the file is not an executable for this machine, and a script must start with a line \
+                 such as `#!/bin/sh`"
             ),
         ),
         _ => failed(error.to_string()),

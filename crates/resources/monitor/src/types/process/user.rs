@@ -1,8 +1,8 @@
-//! Looks up the user that a program runs as: its numbers by its name.
+//! Looks up the user and group ID of the user that a program runs as.
 //!
-//! `/etc/passwd` is read first: it is there when nothing else is. Users from a directory service are
-//! asked for by `getent`, in a process of its own, since the C library's own calls may hang for ever.
-//! Further groups of the user are not taken: a program gets its user's own group alone.
+//! `/etc/passwd` is read first, because it is always available. Users from a directory service are looked up with
+//! `getent` in a separate process, because the C library's functions can hang indefinitely. Supplementary groups are
+//! not used: a program gets only its user's primary group.
 
 use process::{Job, RunEnd, User, run};
 use resource_api::{Failure, Outcome};
@@ -16,10 +16,10 @@ pub(in crate::types) struct Account {
     pub(in crate::types) home: String,
 }
 
-/// A directory service that does not answer within this would make every start slow.
+/// A directory service that takes longer to respond would slow down every start.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The user of this name.
+/// Looks up a user by name.
 pub(in crate::types) async fn account(name: &str) -> Result<Account, Outcome> {
     if let Some(found) = local(name) {
         return Ok(found);
@@ -30,12 +30,12 @@ pub(in crate::types) async fn account(name: &str) -> Result<Account, Outcome> {
         _ => None,
     }
     .ok_or_else(|| {
-        let text = format!("there is no user `{name}` on this node; `getent passwd` lists those that are");
+        let text = format!("user `{name}` does not exist on this node; list the users with `getent passwd`");
         Outcome::failed(Failure::Arguments, text)
     })
 }
 
-/// The same, of `/etc/passwd` alone.
+/// Looks up a user in `/etc/passwd` only.
 pub(in crate::types) fn local(name: &str) -> Option<Account> {
     find(&std::fs::read_to_string("/etc/passwd").ok()?, name)
 }

@@ -1,16 +1,17 @@
-//! Talking to systemd: a small client of D-Bus.
+//! A small D-Bus client for systemd.
 //!
-//! * [`hail`]: the connection begins.
-//! * [`message`]: what is said on it.
-//! * [`wire`]: values in messages, and distrust of what comes.
+//! * [`handshake`] connects and authenticates.
+//! * [`message`] encodes and decodes messages.
+//! * [`wire`] encodes values and validates untrusted input.
 //!
-//! Over systemd's own socket, as `systemctl` does for root: it speaks D-Bus to each peer directly, so it is
-//! there in a host without a message bus, before that is up, and while that is restarted. Its messages carry
-//! a sender that only a bus could vouch for, which general clients refuse; and of all that such clients can,
-//! a monitor needs six calls and four signals. One connection serves all units of a monitor; one task reads
-//! from it, gives each answer to its caller and each signal to those who wait for that unit, so that a
-//! thousand units are not woken by each other. When systemd is re-executed the connection ends; the next who
-//! needs one makes another, and who waits on the old one is told that nothing will come.
+//! Like `systemctl` when run as root, the client uses systemd's private peer-to-peer socket. That works on a host
+//! without a message bus, before the bus is up, and while it restarts. General-purpose clients reject the messages on
+//! this socket, because they carry a sender that only a bus could vouch for, and a monitor needs only six calls and
+//! four signals.
+//!
+//! One connection serves all units of a monitor. One task reads from it and routes each response to its caller and each
+//! signal to the listeners of that unit, so that a thousand units do not wake each other. When systemd is re-executed,
+//! the connection closes, pending calls fail, and the next caller reconnects.
 
 mod hail;
 mod message;
@@ -31,59 +32,59 @@ const MANAGER: &str = "/org/freedesktop/systemd1";
 const INTERFACE: &str = "org.freedesktop.systemd1.Manager";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
-/// So many calls wait for a systemd that does not read; more wait before this queue.
+/// Number of calls that are queued while systemd is not reading. Further callers wait for space in the queue.
 const QUEUE: usize = 64;
 
-/// Why there is no answer, or not the one.
+/// The reason why a D-Bus call failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Trouble {
-    /// It says no: the name of the error, and its words.
+    /// systemd returned an error, with this name and message.
     #[error("{1}")]
     Refused(String, String),
-    /// It answers something else than this calls for.
-    #[error("systemd answers `{0}` with what it should not be")]
+    /// The response to this method or property has an unexpected type.
+    #[error("unexpected response from systemd for `{0}`")]
     Odd(String),
-    /// There is no connection any more, or none is to be had.
+    /// The connection was closed or could not be established.
     #[error("{0}")]
     Broken(String),
 }
 
-/// A signal of systemd about a unit.
+/// A systemd signal about a unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Signal {
-    /// Properties of a unit may be others.
+    /// The properties of the unit may have changed.
     Changed,
-    /// This job is over, with this result.
+    /// The job with this path has finished with this result.
     JobOver(String, String),
 }
 
-/// The way to systemd.
+/// Connects to systemd on demand.
 pub(super) struct Bus {
     socket: PathBuf,
     held: tokio::sync::Mutex<Option<Line>>,
 }
 
-/// An open connection. It ends with the last who has it.
+/// An open connection. It is closed when the last clone is dropped.
 #[derive(Clone)]
 pub(super) struct Line {
     out: mpsc::Sender<Vec<u8>>,
     desk: Arc<Mutex<Desk>>,
 }
 
-/// Who waits for what.
+/// The pending calls and signal listeners of a connection.
 #[derive(Default)]
 struct Desk {
     /// The serial of the last call.
     last: u32,
     answers: HashMap<u32, oneshot::Sender<Message>>,
-    /// By the path of a unit, or by the name of one whose job ends.
+    /// Listeners by the unit's object path (for property changes) or name (for finished jobs).
     signals: HashMap<String, Vec<mpsc::UnboundedSender<Signal>>>,
-    /// Why the connection has ended.
+    /// The reason why the connection was closed.
     over: Option<String>,
 }
 
-fn open(desk: &Mutex<Desk>) -> MutexGuard<'_, Desk> {
-    desk.lock().unwrap_or_else(PoisonError::into_inner)
+fn open(pending: &Mutex<Desk>) -> MutexGuard<'_, Desk> {
+    pending.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Bus {
@@ -91,39 +92,39 @@ impl Bus {
         Self { socket, held: tokio::sync::Mutex::default() }
     }
 
-    /// A connection that was open a moment ago.
+    /// Returns the current connection, and reconnects if it has been closed.
     ///
     /// # Errors
-    /// If there is none, and none can be made.
+    /// Fails if no connection can be established.
     pub(super) async fn line(&self) -> Result<Line, Trouble> {
-        let mut held = self.held.lock().await;
-        if let Some(line) = &*held
-            && open(&line.desk).over.is_none()
+        let mut current = self.held.lock().await;
+        if let Some(connection) = &*current
+            && open(&connection.desk).over.is_none()
         {
-            return Ok(line.clone());
+            return Ok(connection.clone());
         }
-        *held = None;
+        *current = None;
         let stream = hail::connect(&self.socket).await;
         let stream =
             stream.map_err(|error| Trouble::Broken(format!("{}: {error}", self.socket.display())))?;
         let (out, calls) = mpsc::channel(QUEUE);
-        let desk = Arc::<Mutex<Desk>>::default();
-        tokio::spawn(serve(stream, calls, desk.clone()));
-        let line = Line { out, desk };
-        *held = Some(line.clone());
-        Ok(line)
+        let pending = Arc::<Mutex<Desk>>::default();
+        tokio::spawn(serve(stream, calls, pending.clone()));
+        let connection = Line { out, desk: pending };
+        *current = Some(connection.clone());
+        Ok(connection)
     }
 }
 
-/// Reads and writes until either is not possible; then nobody waits any more.
-async fn serve(stream: UnixStream, calls: mpsc::Receiver<Vec<u8>>, desk: Arc<Mutex<Desk>>) {
+/// Reads and writes until either fails, then fails all pending calls and closes all listeners.
+async fn serve(stream: UnixStream, calls: mpsc::Receiver<Vec<u8>>, pending: Arc<Mutex<Desk>>) {
     let (from, to) = stream.into_split();
     let why = tokio::select! {
-        why = hear(from, &desk) => why,
+        why = hear(from, &pending) => why,
         why = speak(to, calls) => why,
     };
-    *open(&desk) =
-        Desk { over: Some(format!("the connection to systemd has ended: {why}")), ..Desk::default() };
+    *open(&pending) =
+        Desk { over: Some(format!("the connection to systemd was closed: {why}")), ..Desk::default() };
 }
 
 async fn speak(mut to: OwnedWriteHalf, mut calls: mpsc::Receiver<Vec<u8>>) -> String {
@@ -132,13 +133,13 @@ async fn speak(mut to: OwnedWriteHalf, mut calls: mpsc::Receiver<Vec<u8>>) -> St
             return error.to_string();
         }
     }
-    "nobody needs it any more".to_owned()
+    "no longer in use".to_owned()
 }
 
-async fn hear(mut from: OwnedReadHalf, desk: &Mutex<Desk>) -> String {
+async fn hear(mut from: OwnedReadHalf, pending: &Mutex<Desk>) -> String {
     loop {
         match next(&mut from).await {
-            Ok(message) => open(desk).give(message),
+            Ok(message) => open(pending).give(message),
             Err(error) => return error.to_string(),
         }
     }
@@ -147,10 +148,10 @@ async fn hear(mut from: OwnedReadHalf, desk: &Mutex<Desk>) -> String {
 async fn next(from: &mut OwnedReadHalf) -> std::io::Result<Message> {
     let mut first = [0; FIRST];
     from.read_exact(&mut first).await?;
-    let whole = message::whole(&first).map_err(std::io::Error::other)?;
+    let length = message::whole(&first).map_err(std::io::Error::other)?;
     let mut bytes = first.to_vec();
-    // What is announced takes memory only as it comes.
-    from.take((whole - FIRST) as u64).read_to_end(&mut bytes).await?;
+    // The announced length is untrusted, so allocate only as data arrives.
+    from.take((length - FIRST) as u64).read_to_end(&mut bytes).await?;
     Message::read(&bytes).map_err(std::io::Error::other)
 }
 
@@ -159,7 +160,7 @@ impl Desk {
         match (message.kind, message.member.as_str(), message.body.as_slice()) {
             (Kind::Return | Kind::Error, ..) => {
                 if let Some(caller) = self.answers.remove(&message.answers) {
-                    // Who was cut short does not hear it.
+                    // The caller may have been cancelled.
                     let _ = caller.send(message);
                 }
             }
@@ -175,70 +176,70 @@ impl Desk {
                 self.notify_listeners(unit, &Signal::JobOver(job.clone(), result.clone()));
             }
             (Kind::Signal, "Reloading", [Value::Flag(false)]) => {
-                // Everything may be another.
+                // After a reload, any unit may have changed.
                 let all: Vec<String> = self.signals.keys().cloned().collect();
-                all.iter().for_each(|of| self.notify_listeners(of, &Signal::Changed));
+                all.iter().for_each(|key| self.notify_listeners(key, &Signal::Changed));
             }
             _ => {}
         }
     }
 
-    fn notify_listeners(&mut self, of: &str, signal: &Signal) {
-        if let Some(all) = self.signals.get_mut(of) {
-            all.retain(|one| one.send(signal.clone()).is_ok());
+    fn notify_listeners(&mut self, key: &str, signal: &Signal) {
+        if let Some(all) = self.signals.get_mut(key) {
+            all.retain(|listener| listener.send(signal.clone()).is_ok());
             if all.is_empty() {
-                self.signals.remove(of);
+                self.signals.remove(key);
             }
         }
     }
 
-    /// A serial and the place of its answer.
+    /// Allocates a serial number, and returns it with the receiver for the response.
     fn expect(&mut self) -> Result<(u32, oneshot::Receiver<Message>), Trouble> {
         if let Some(why) = &self.over {
             return Err(Trouble::Broken(why.clone()));
         }
-        // Of those who were cut short.
+        // Remove the entries of cancelled callers.
         self.answers.retain(|_, caller| !caller.is_closed());
         self.last = self.last.checked_add(1).unwrap_or(1);
-        let (caller, answer) = oneshot::channel();
+        let (caller, response) = oneshot::channel();
         self.answers.insert(self.last, caller);
-        Ok((self.last, answer))
+        Ok((self.last, response))
     }
 }
 
 impl Line {
-    /// Calls, and awaits the answer.
+    /// Calls a method and waits for the response.
     async fn call(
         &self,
         path: &str,
-        of: &str,
+        interface: &str,
         method: &str,
         args: &[Arg<'_>],
     ) -> Result<Vec<Value>, Trouble> {
-        let (serial, answer) = open(&self.desk).expect()?;
-        let sent = self.out.send(message::call(serial, path, of, method, args)).await;
+        let (serial, response) = open(&self.desk).expect()?;
+        let sent = self.out.send(message::call(serial, path, interface, method, args)).await;
         let broken = || {
             let why = open(&self.desk).over.clone();
-            Trouble::Broken(why.unwrap_or_else(|| "the connection to systemd has ended".to_owned()))
+            Trouble::Broken(why.unwrap_or_else(|| "the connection to systemd was closed".to_owned()))
         };
         sent.map_err(|_| broken())?;
-        let answer = answer.await.map_err(|_| broken())?;
-        if answer.kind == Kind::Return {
-            return Ok(answer.body);
+        let response = response.await.map_err(|_| broken())?;
+        if response.kind == Kind::Return {
+            return Ok(response.body);
         }
-        let said = match answer.body.into_iter().next() {
+        let error_text = match response.body.into_iter().next() {
             Some(Value::Text(_, text)) => text,
-            _ => answer.error.clone(),
+            _ => response.error.clone(),
         };
-        Err(Trouble::Refused(answer.error, said))
+        Err(Trouble::Refused(response.error, error_text))
     }
 
-    /// Asks the manager for something.
+    /// Calls a method of the manager and discards the result.
     pub(super) async fn manager(&self, method: &str, args: &[Arg<'_>]) -> Result<(), Trouble> {
         self.call(MANAGER, INTERFACE, method, args).await.map(drop)
     }
 
-    /// The same, of what answers with a path.
+    /// Calls a method of the manager that returns an object path.
     pub(super) async fn path(&self, method: &str, args: &[Arg<'_>]) -> Result<String, Trouble> {
         match self.call(MANAGER, INTERFACE, method, args).await?.pop() {
             Some(Value::Text(b'o', path)) => Ok(path),
@@ -246,34 +247,34 @@ impl Line {
         }
     }
 
-    /// A property.
-    pub(super) async fn get<T: Property>(&self, path: &str, of: &str, property: &str) -> Result<T, Trouble> {
-        let asked = [Arg::Text(of), Arg::Text(property)];
-        let value = self.call(path, PROPERTIES, "Get", &asked).await?.pop();
+    /// Reads a property.
+    pub(super) async fn get<T: Property>(&self, path: &str, interface: &str, property: &str) -> Result<T, Trouble> {
+        let args = [Arg::Text(interface), Arg::Text(property)];
+        let value = self.call(path, PROPERTIES, "Get", &args).await?.pop();
         value.and_then(T::from).ok_or_else(|| Trouble::Odd(property.to_owned()))
     }
 
-    /// The folders in which systemd looks for units, in the order in which they count.
+    /// Returns systemd's unit search path, in order of precedence.
     pub(super) async fn unit_folders(&self) -> Result<Vec<String>, Trouble> {
         self.get(MANAGER, INTERFACE, "UnitPath").await
     }
 
-    /// Signals of these, from now on. They end with the connection.
+    /// Subscribes to the signals for these object paths or unit names. The channel closes with the connection.
     pub(super) fn listen(&self, to: [&str; 2]) -> mpsc::UnboundedReceiver<Signal> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let mut desk = open(&self.desk);
-        if desk.over.is_none() {
-            for of in to {
-                desk.signals.entry(of.to_owned()).or_default().push(sender.clone());
+        let mut pending = open(&self.desk);
+        if pending.over.is_none() {
+            for key in to {
+                pending.signals.entry(key.to_owned()).or_default().push(sender.clone());
             }
         }
         receiver
     }
 }
 
-/// What a property may be.
+/// A type that a property value can be converted to.
 pub(super) trait Property: Sized {
-    /// From what came; nothing if it is something else.
+    /// Converts the value. Returns `None` if it has another type.
     fn from(value: Value) -> Option<Self>;
 }
 

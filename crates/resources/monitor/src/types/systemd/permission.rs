@@ -1,8 +1,8 @@
-//! Permission to start a unit: systemd gives it to nobody but the cluster, at boot neither.
+//! Ensures that only the cluster can start a unit that it manages, including at boot.
 //!
-//! A drop-in adds a condition to a unit that the cluster runs: a file below `/run`, which is there while the unit is to run
-//! on this node, and which no boot keeps. So a unit that is enabled, or wanted by another one, does not start on a standby.
-//! Systemd reads its units anew when the drop-in comes or goes, and not when a resource starts or stops.
+//! A drop-in makes the unit conditional on a file below `/run`, which exists only while the unit should run on this
+//! node and does not survive a reboot. A unit that is enabled or wanted by another unit therefore does not start on a
+//! standby node. systemd is reloaded when the drop-in is added or removed, not when the resource starts or stops.
 
 use resource_api::ResourceId;
 use resource_api::unit_note::UnitNote;
@@ -10,16 +10,16 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The files that are conditions.
+/// The directory of the condition files.
 const PERMITTED: &str = "/run/steadfast/permitted-units";
 
-/// The name of the drop-in. Late in the order of names, and it only adds.
+/// The name of the drop-in. It sorts late and only adds settings.
 pub(super) const DROP_IN: &str = "90-steadfast.conf";
 
-/// Where an administrator's unit files are, if systemd reads that folder.
+/// The directory for an administrator's unit files. Used if it is in systemd's search path.
 const USUAL_FOLDER: &str = "/etc/systemd/system";
 
-/// The permission of one unit.
+/// The start permission of one unit.
 #[derive(Debug, Clone)]
 pub(super) struct Permission {
     unit: String,
@@ -47,15 +47,15 @@ impl Permission {
                 return Ok(());
             }
         };
-        let mut unfinished = self.note.clone().into_os_string();
-        unfinished.push("~");
+        let mut temp_path = self.note.clone().into_os_string();
+        temp_path.push("~");
         self.note.parent().map_or(Ok(()), fs::create_dir_all)?;
-        fs::write(&unfinished, note.as_str())?;
-        fs::rename(unfinished, &self.note)
+        fs::write(&temp_path, note.as_str())?;
+        fs::rename(temp_path, &self.note)
     }
 
     pub(super) fn remove_note(&self) {
-        // There may be none.
+        // The file may not exist.
         let _ = fs::remove_file(&self.note);
     }
 
@@ -63,29 +63,29 @@ impl Permission {
         Path::new(PERMITTED).join(&self.unit)
     }
 
-    /// The unit may be started from now on.
+    /// Allows the unit to start.
     pub(super) fn give(&self) -> io::Result<()> {
         fs::create_dir_all(PERMITTED)?;
         fs::write(self.file(), "")
     }
 
-    /// Nobody may start the unit any more.
+    /// Prevents the unit from starting.
     pub(super) fn take_back(&self) {
-        // It may have had none.
+        // The file may not exist.
         let _ = fs::remove_file(self.file());
     }
 
-    fn drop_in(&self, folders: &[String]) -> PathBuf {
-        let usual = folders.iter().find(|folder| *folder == USUAL_FOLDER);
-        let folder = usual.or(folders.first()).map_or(USUAL_FOLDER, String::as_str);
-        Path::new(folder).join(format!("{}.d", self.unit)).join(DROP_IN)
+    fn drop_in(&self, dirs: &[String]) -> PathBuf {
+        let usual = dirs.iter().find(|dir| *dir == USUAL_FOLDER);
+        let dir = usual.or(dirs.first()).map_or(USUAL_FOLDER, String::as_str);
+        Path::new(dir).join(format!("{}.d", self.unit)).join(DROP_IN)
     }
 
-    /// Has systemd ask for the permission, and run the unit in its slice. `folders` are those in which it looks for units;
-    /// `triggers` are the units that start it. Whether it has to read its units anew.
-    pub(super) fn require(&self, folders: &[String], triggers: &[String]) -> io::Result<bool> {
-        let path = self.drop_in(folders);
-        // A socket that systemd has opened belongs to systemd's cgroup: a gate would promise more than it does.
+    /// Writes the drop-in that requires the permission and puts the unit into its slice. `dirs` is systemd's unit
+    /// search path, and `triggers` are the units that activate this one. Returns whether systemd must be reloaded.
+    pub(super) fn require(&self, dirs: &[String], triggers: &[String]) -> io::Result<bool> {
+        let path = self.drop_in(dirs);
+        // A socket that systemd opened belongs to systemd's cgroup, so a gate on the unit would not cover it.
         let has_gate = self.unit.ends_with(".service") && !is_socket_activated(triggers);
         let slice = if has_gate { format!("[Service]\nSlice={}\n", self.slice) } else { String::new() };
         let text = format!(
@@ -97,22 +97,22 @@ impl Permission {
         if fs::read_to_string(&path).is_ok_and(|known| known == text) {
             return Ok(false);
         }
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder)?;
+        if let Some(dir) = path.parent() {
+            fs::create_dir_all(dir)?;
         }
         fs::write(&path, text)?;
         Ok(true)
     }
 
-    /// Systemd asks for no permission any more. Whether it has to read its units anew.
-    pub(super) fn waive(&self, folders: &[String]) -> bool {
+    /// Removes the permission and the drop-in. Returns whether systemd must be reloaded.
+    pub(super) fn waive(&self, dirs: &[String]) -> bool {
         self.take_back();
         self.remove_note();
-        let path = self.drop_in(folders);
+        let path = self.drop_in(dirs);
         let removed = fs::remove_file(&path).is_ok();
-        if let Some(folder) = path.parent() {
-            // Others may have drop-ins there.
-            let _ = fs::remove_dir(folder);
+        if let Some(dir) = path.parent() {
+            // This fails if the directory contains other drop-ins.
+            let _ = fs::remove_dir(dir);
         }
         removed
     }

@@ -1,12 +1,11 @@
-//! A unit as a resource.
+//! A systemd unit as a resource.
 //!
-//! `online` and `offline` enqueue a job and wait for its end. One that is cut short, or meets its deadline,
-//! while it starts the unit has it stopped again behind it; one that stops it leaves systemd at it, which
-//! has a deadline of its own (`TimeoutStopSec=`). `terminate` kills every process of the unit, again and
-//! again until it is down, because a unit may have commands that run after its end (`ExecStopPost=`).
+//! `online` and `offline` enqueue a job and wait for it to finish. If a start is cancelled or times out, the unit is
+//! stopped again. A cancelled stop is left to systemd, which has its own timeout (`TimeoutStopSec=`). `terminate` kills
+//! all processes of the unit repeatedly until it is down, because a unit may run commands after it exits
+//! (`ExecStopPost=`).
 //!
-//! A connection that breaks says nothing about the unit: it is made anew, until the call's deadline, and a
-//! watch goes on as if nothing had been.
+//! A lost connection implies nothing about the unit. A call reconnects until its deadline, and a watch resumes.
 
 use super::bus::{Arg, Bus, Line, Property, Signal, Trouble};
 use super::permission::Permission;
@@ -23,40 +22,40 @@ use tokio::time::{sleep, timeout};
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
 const SERVICE: &str = "org.freedesktop.systemd1.Service";
 
-/// A systemd that is re-executed answers again within some tens of milliseconds.
+/// A re-executed systemd responds again within tens of milliseconds.
 const AGAIN: Duration = Duration::from_millis(50);
-/// Of a deadline, what is kept back to say how far it came.
+/// Part of the deadline that is reserved for reporting the outcome.
 const RESERVE: Duration = Duration::from_millis(200);
-/// So often what is to die is killed.
+/// Interval at which `terminate` repeats SIGKILL.
 const KILL_AGAIN: Duration = Duration::from_millis(200);
 
-/// A unit.
+/// The resource of one unit.
 pub(super) struct Service {
     unit: String,
     bus: Arc<Bus>,
-    /// Who changes it has the turn, and gives it back when what he began is over.
+    /// Serializes state changes. Held until the change, or its rollback, is complete.
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// How it is, while its signals are heard.
+    /// The cached state, valid while the unit's signals are being watched.
     heard: Mutex<Option<Outcome>>,
-    /// Without it systemd does not start the unit; none: it asks for none.
+    /// The permission without which systemd does not start the unit; `None` if the unit needs none.
     permission: Option<Permission>,
-    /// Systemd is known to ask for it.
+    /// Whether the installation of the drop-in has been completed or attempted.
     is_required: AtomicBool,
 }
 
-/// An open connection, the unit's path there, and its signals.
+/// An open connection, the unit's object path, and a subscription to its signals.
 struct Ear {
     line: Line,
     path: String,
     signals: UnboundedReceiver<Signal>,
 }
 
-/// What a job is asked for with: it comes instead of one that contradicts it.
+/// Returns the arguments of a job. The mode `replace` cancels any conflicting job.
 fn job(unit: &str) -> [Arg<'_>; 2] {
     [Arg::Text(unit), Arg::Text("replace")]
 }
 
-/// Why it does not go on: systemd said no, or said nothing.
+/// The reason why an operation cannot continue: systemd rejected it, or the connection was lost.
 enum Stop {
     Refused(Outcome),
     Broken(Trouble),
@@ -64,42 +63,50 @@ enum Stop {
 
 impl Service {
     pub(super) fn new(unit: String, bus: Arc<Bus>, permission: Option<Permission>) -> Self {
-        let (turn, heard, is_required) = (Arc::default(), Mutex::default(), AtomicBool::new(false));
-        Self { unit, bus, turn, heard, permission, is_required }
+        let (transition_lock, cached, is_required) = (Arc::default(), Mutex::default(), AtomicBool::new(false));
+        Self { unit, bus, turn: transition_lock, heard: cached, permission, is_required }
     }
 
-    /// Has systemd start the unit for nobody but the cluster. Where that cannot be, the unit is run all the same.
+    /// Installs the drop-in that lets only the cluster start the unit. If that fails, the unit is managed without it.
     async fn require_permission(&self) -> Result<(), Stop> {
         let Some(permission) = &self.permission else { return Ok(()) };
         if self.is_required.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let mut ear = self.ear().await?;
-        // What runs already goes on, and its own `Restart=` starts it again.
-        let given = if self.settled(&mut ear).await?.runs() {
+        let mut watch = self.ear().await?;
+        // A running unit keeps running, and must remain startable by its own `Restart=`.
+        let granted = if self.settled(&mut watch).await?.runs() {
             permission.give()
         } else {
             permission.take_back();
             Ok(())
         };
-        let folders = ear.line.unit_folders().await.map_err(|error| self.stopped(error))?;
+        let dirs = watch.line.unit_folders().await.map_err(|error| self.stopped(error))?;
         let triggers: Vec<String> =
-            ear.line.get(&ear.path, UNIT, "TriggeredBy").await.map_err(|error| self.stopped(error))?;
-        match given.and_then(|()| permission.require(&folders, &triggers)) {
+            watch.line.get(&watch.path, UNIT, "TriggeredBy").await.map_err(|error| self.stopped(error))?;
+        match granted.and_then(|()| permission.require(&dirs, &triggers)) {
             Ok(is_changed) => {
                 let refused = |error| self.stopped(error);
                 // An earlier attempt may have written the drop-in, and failed to reload.
-                if is_changed || ear.line.get(&ear.path, UNIT, "NeedDaemonReload").await.map_err(refused)? {
-                    ear.line.manager("Reload", &[]).await.map_err(refused)?;
+                if is_changed || watch.line.get(&watch.path, UNIT, "NeedDaemonReload").await.map_err(refused)? {
+                    watch.line.manager("Reload", &[]).await.map_err(refused)?;
                 }
-                let cgroup: String = ear.perhaps(SERVICE, "ControlGroup").await.map_err(refused)?;
+                let cgroup: String = watch.perhaps(SERVICE, "ControlGroup").await.map_err(refused)?;
                 if let Err(error) = permission.write_note(&triggers, &cgroup) {
-                    tracing::warn!(unit = self.unit, %error, "cannot record the cgroup of the unit; it has no gate until it restarts");
+                    tracing::warn!(
+                        unit = self.unit,
+                        %error,
+                        "cannot record the cgroup of the unit; it has no gate until it restarts"
+                    );
                 }
             }
             Err(error) => {
                 permission.remove_note();
-                tracing::warn!(unit = self.unit, %error, "others may start this unit too: its drop-in cannot be written");
+                tracing::warn!(
+                    unit = self.unit,
+                    %error,
+                    "cannot write the drop-in; the unit can also be started outside the cluster"
+                );
             }
         }
         self.is_required.store(true, Ordering::Relaxed);
@@ -107,10 +114,10 @@ impl Service {
     }
 
     fn give_permission(&self) -> Result<(), Stop> {
-        let given = self.permission.as_ref().map_or(Ok(()), Permission::give);
-        given.map_err(|error| {
+        let granted = self.permission.as_ref().map_or(Ok(()), Permission::give);
+        granted.map_err(|error| {
             let why =
-                format!("{} may not be started, since its permission cannot be written: {error}", self.unit);
+                format!("cannot write the start permission file of {}: {error}", self.unit);
             Stop::Refused(Outcome::failed(Failure::Generic, why))
         })
     }
@@ -121,9 +128,9 @@ impl Service {
         }
     }
 
-    fn stopped(&self, trouble: Trouble) -> Stop {
-        let failure = match &trouble {
-            Trouble::Broken(_) => return Stop::Broken(trouble),
+    fn stopped(&self, bus_error: Trouble) -> Stop {
+        let failure = match &bus_error {
+            Trouble::Broken(_) => return Stop::Broken(bus_error),
             Trouble::Odd(_) => Failure::Generic,
             Trouble::Refused(name, _) => match name.rsplit('.').next().unwrap_or_default() {
                 "NoSuchUnit" => Failure::NotInstalled,
@@ -131,33 +138,33 @@ impl Service {
                 _ => Failure::Generic,
             },
         };
-        Stop::Refused(Outcome::failed(failure, format!("systemd refuses {}: {trouble}", self.unit)))
+        Stop::Refused(Outcome::failed(failure, format!("systemd rejected the request for {}: {bus_error}", self.unit)))
     }
 
     async fn ear(&self) -> Result<Ear, Stop> {
-        let line = self.bus.line().await.map_err(Stop::Broken)?;
+        let connection = self.bus.line().await.map_err(Stop::Broken)?;
         let loaded = async {
-            let path = line.path("LoadUnit", &[Arg::Text(&self.unit)]).await?;
-            // Its jobs are told by its own name, which may be another than ours (`Alias=`).
-            let id: String = line.get(&path, UNIT, "Id").await?;
+            let path = connection.path("LoadUnit", &[Arg::Text(&self.unit)]).await?;
+            // Job signals use the unit's primary name, which may differ from the configured one (`Alias=`).
+            let id: String = connection.get(&path, UNIT, "Id").await?;
             Ok((path, id))
         };
-        let (path, id) = loaded.await.map_err(|trouble| self.stopped(trouble))?;
-        let signals = line.listen([&path, &id]);
-        Ok(Ear { line, path, signals })
+        let (path, id) = loaded.await.map_err(|bus_error| self.stopped(bus_error))?;
+        let signals = connection.listen([&path, &id]);
+        Ok(Ear { line: connection, path, signals })
     }
 
-    async fn state(&self, ear: &Ear) -> Result<State, Stop> {
-        let text = |property| ear.line.get::<String>(&ear.path, UNIT, property);
+    async fn state(&self, watch: &Ear) -> Result<State, Stop> {
+        let text = |property| watch.line.get::<String>(&watch.path, UNIT, property);
         let state = async {
             let (load, active, sub) =
                 (text("LoadState").await?, text("ActiveState").await?, text("SubState").await?);
             let mut state = State { unit: self.unit.clone(), load, active, sub, ..State::default() };
             if !state.runs() {
-                // Targets have neither.
+                // Target units have neither property.
                 let interface = unit::interface(&self.unit);
-                state.result = ear.perhaps(&interface, "Result").await?;
-                state.status = ear.perhaps(&interface, "ExecMainStatus").await?;
+                state.result = watch.perhaps(&interface, "Result").await?;
+                state.status = watch.perhaps(&interface, "ExecMainStatus").await?;
             }
             Ok(state)
         };
@@ -179,8 +186,8 @@ impl Service {
         }
     }
 
-    /// Does it, on a new connection whenever the old one breaks.
-    async fn try_on(&self, verb: Verb, within: Duration) -> Outcome {
+    /// Runs the verb, and reconnects whenever the connection is lost.
+    async fn try_on(&self, verb: Verb, deadline: Duration) -> Outcome {
         let mut broken = None;
         let trying = async {
             loop {
@@ -191,13 +198,13 @@ impl Service {
                 sleep(AGAIN).await;
             }
         };
-        match timeout(within.saturating_sub(RESERVE), trying).await {
+        match timeout(deadline.saturating_sub(RESERVE), trying).await {
             Ok(outcome) => outcome,
             Err(_) => {
                 let why = match broken {
-                    Some(error) => format!("systemd cannot be asked about {}: {error}", self.unit),
+                    Some(error) => format!("cannot query systemd about {}: {error}", self.unit),
                     None => format!(
-                        "{} is still busy; `systemctl status {}` tells with what",
+                        "{} is still busy; see `systemctl status {}`",
                         self.unit, self.unit
                     ),
                 };
@@ -206,41 +213,41 @@ impl Service {
         }
     }
 
-    /// Waits until it is up or down.
-    async fn settled(&self, ear: &mut Ear) -> Result<State, Stop> {
+    /// Waits until the unit is no longer in a transitional state.
+    async fn settled(&self, watch: &mut Ear) -> Result<State, Stop> {
         loop {
-            let state = self.state(ear).await?;
+            let state = self.state(watch).await?;
             if !state.moves() {
                 return Ok(state);
             }
-            ear.next().await?;
+            watch.next().await?;
         }
     }
 
     async fn validate(&self) -> Result<Outcome, Stop> {
-        let ear = self.ear().await?;
-        if let Some(why) = self.state(&ear).await?.unusable() {
+        let watch = self.ear().await?;
+        if let Some(why) = self.state(&watch).await?.unusable() {
             return Ok(why);
         }
         let unit = &self.unit;
-        let asked = |error| self.stopped(error);
-        let kind: String = ear.perhaps(&unit::interface(unit), "Type").await.map_err(asked)?;
+        let to_error = |error| self.stopped(error);
+        let kind: String = watch.perhaps(&unit::interface(unit), "Type").await.map_err(to_error)?;
         if kind == "oneshot" {
             let stays: bool =
-                ear.line.get(&ear.path, &unit::interface(unit), "RemainAfterExit").await.map_err(asked)?;
+                watch.line.get(&watch.path, &unit::interface(unit), "RemainAfterExit").await.map_err(to_error)?;
             if !stays {
-                let why = format!("{unit} is over when it is done: Type=oneshot needs RemainAfterExit=yes");
+                let why = format!("{unit} does not stay active; Type=oneshot requires RemainAfterExit=yes");
                 return Ok(Outcome::failed(Failure::Arguments, why));
             }
         }
-        let file: String = ear.line.get(&ear.path, UNIT, "UnitFileState").await.map_err(asked)?;
+        let file: String = watch.line.get(&watch.path, UNIT, "UnitFileState").await.map_err(to_error)?;
         let mut others: [Vec<String>; 3] = Default::default();
         for (units, property) in others.iter_mut().zip(["TriggeredBy", "WantedBy", "RequiredBy"]) {
-            *units = ear.line.get(&ear.path, UNIT, property).await.map_err(asked)?;
+            *units = watch.line.get(&watch.path, UNIT, property).await.map_err(to_error)?;
         }
         let [by, wanted, required] = others;
         if self.is_required.load(Ordering::Relaxed) {
-            // Nobody else can start it. A socket that tries to would fail at its first client.
+            // Nothing else can start the unit. A socket that tried to would fail at its first connection.
             return Ok(Outcome { text: unit::others_start_it(unit, "", &by, &[]), ..Outcome::done() });
         }
         let with: Vec<String> = wanted.into_iter().chain(required).collect();
@@ -248,9 +255,9 @@ impl Service {
     }
 
     async fn online(&self) -> Result<Outcome, Stop> {
-        let mut ear = self.ear().await?;
-        let turn = self.turn.clone().lock_owned().await;
-        let before = self.state(&ear).await?;
+        let mut watch = self.ear().await?;
+        let transition_lock = self.turn.clone().lock_owned().await;
+        let before = self.state(&watch).await?;
         if let Some(why) = before.unusable() {
             return Ok(why);
         }
@@ -258,22 +265,22 @@ impl Service {
             return Ok(Outcome::done());
         }
         if before.active == "failed" {
-            // The cluster counts failures; systemd's own limit would refuse what the cluster has decided.
-            let reset = ear.line.manager("ResetFailedUnit", &[Arg::Text(&self.unit)]).await;
+            // The cluster counts failures itself. systemd's start limit would override its decision.
+            let reset = watch.line.manager("ResetFailedUnit", &[Arg::Text(&self.unit)]).await;
             reset.map_err(|error| self.stopped(error))?;
         }
-        let mut undo = Undo { line: ear.line.clone(), unit: self.unit.clone(), turn: Some(turn) };
+        let mut rollback = Undo { line: watch.line.clone(), unit: self.unit.clone(), turn: Some(transition_lock) };
         if before.sub.starts_with("auto-restart") {
             // A start would wait until systemd's own restart is due (`RestartSec=`).
-            self.job(&mut ear, "StopUnit").await?;
+            self.job(&mut watch, "StopUnit").await?;
         }
         self.give_permission()?;
-        let result = self.job(&mut ear, "StartUnit").await;
-        let state = self.settled(&mut ear).await;
-        // What is up is wanted, and of what is down there is nothing to undo. What systemd would try to start
-        // again by itself is.
+        let result = self.job(&mut watch, "StartUnit").await;
+        let state = self.settled(&mut watch).await;
+        // A running unit should stay up, and a stopped one needs no rollback. A unit that systemd would restart by
+        // itself must be stopped.
         if state.as_ref().is_ok_and(|state| state.runs() || state.down()) {
-            undo.turn = None;
+            rollback.turn = None;
         }
         let (result, state) = (result?, state?);
         if state.runs() {
@@ -281,104 +288,104 @@ impl Service {
         }
         let why = match result.as_str() {
             "done" | "failed" => String::new(),
-            "dependency" => "a unit that it needs has failed: ".to_owned(),
-            result => format!("its start ended as `{result}`: "),
+            "dependency" => "a required unit failed, so ".to_owned(),
+            result => format!("the start job finished with result `{result}`, and "),
         };
         Ok(Outcome::failed(Failure::Generic, format!("{why}{}", state.sentence())))
     }
 
     async fn offline(&self) -> Result<Outcome, Stop> {
-        let mut ear = self.ear().await?;
+        let mut watch = self.ear().await?;
         let _turn = self.turn.lock().await;
         self.take_permission_back();
-        let before = self.state(&ear).await?;
+        let before = self.state(&watch).await?;
         if before.down() {
             return Ok(Outcome::done());
         }
-        let result = self.job(&mut ear, "StopUnit").await?;
-        let state = self.settled(&mut ear).await?;
+        let result = self.job(&mut watch, "StopUnit").await?;
+        let state = self.settled(&mut watch).await?;
         if !state.down() {
-            let why = format!("its stop ended as `{result}`, and {}", state.sentence());
+            let why = format!("the stop job finished with result `{result}`, and {}", state.sentence());
             return Ok(Outcome::failed(Failure::Generic, why));
         }
         Ok(Outcome::done())
     }
 
     async fn terminate(&self) -> Result<Outcome, Stop> {
-        let mut ear = self.ear().await?;
+        let mut watch = self.ear().await?;
         let _turn = self.turn.lock().await;
         self.take_permission_back();
         loop {
-            let state = self.state(&ear).await?;
+            let state = self.state(&watch).await?;
             if state.down() {
                 return Ok(Outcome::done());
             }
-            // First the wish, so that nothing restarts what is killed. One that has nothing to kill
-            // answers with an error, and is looked at again.
-            let stop = ear.line.path("StopUnit", &job(&self.unit)).await;
+            // Request the stop first, so that systemd does not restart the killed unit. `KillUnit` fails if there is
+            // nothing to kill; the state is then checked again.
+            let stop = watch.line.path("StopUnit", &job(&self.unit)).await;
             stop.map_err(|error| self.stopped(error))?;
-            let _ = ear
+            let _ = watch
                 .line
                 .manager("KillUnit", &[Arg::Text(&self.unit), Arg::Text("all"), Arg::Number(9)])
                 .await;
-            if let Ok(next) = timeout(KILL_AGAIN, ear.next()).await {
+            if let Ok(next) = timeout(KILL_AGAIN, watch.next()).await {
                 next?;
             }
         }
     }
 
-    /// Enqueues a job and waits for its end: its result.
-    async fn job(&self, ear: &mut Ear, method: &str) -> Result<String, Stop> {
-        let job = ear.line.path(method, &job(&self.unit)).await;
+    /// Enqueues a job, waits for it to finish, and returns its result.
+    async fn job(&self, watch: &mut Ear, method: &str) -> Result<String, Stop> {
+        let job = watch.line.path(method, &job(&self.unit)).await;
         let job = job.map_err(|error| self.stopped(error))?;
         loop {
-            if let Signal::JobOver(over, result) = ear.next().await?
-                && over == job
+            if let Signal::JobOver(finished, result) = watch.next().await?
+                && finished == job
             {
                 return Ok(result);
             }
         }
     }
 
-    /// Listens as long as it runs: how it is then.
+    /// Watches the unit until it stops running, and returns its state.
     async fn lost(&self) -> Result<Outcome, Stop> {
-        let mut ear = self.ear().await?;
-        let heard = Heard(self);
+        let mut watch = self.ear().await?;
+        let cached = Heard(self);
         loop {
-            let now = self.state(&ear).await?.look();
+            let now = self.state(&watch).await?.look();
             if !now.is_good() {
                 return Ok(now);
             }
-            heard.is(now);
-            ear.next().await?;
+            cached.is(now);
+            watch.next().await?;
         }
     }
 
     async fn look(&self, verb: Verb) -> Result<Outcome, Stop> {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        match heard {
-            Some(heard) if verb == Verb::LooksAlive => Ok(heard),
+        let cached = self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match cached {
+            Some(cached) if verb == Verb::LooksAlive => Ok(cached),
             _ => Ok(self.state(&self.ear().await?).await?.look()),
         }
     }
 }
 
 impl Ear {
-    /// A property that not all kinds of units have.
+    /// Reads a property that only some unit types have. Returns the default value if systemd rejects the request.
     async fn perhaps<T: Property + Default>(&self, interface: &str, property: &str) -> Result<T, Trouble> {
         match self.line.get(&self.path, interface, property).await {
             Err(Trouble::Refused(..)) => Ok(T::default()),
-            answer => answer,
+            result => result,
         }
     }
 
     async fn next(&mut self) -> Result<Signal, Stop> {
-        let closed = || Stop::Broken(Trouble::Broken("the connection to systemd has ended".to_owned()));
+        let closed = || Stop::Broken(Trouble::Broken("the connection to systemd was closed".to_owned()));
         self.signals.recv().await.ok_or_else(closed)
     }
 }
 
-/// What is heard holds as long as somebody listens.
+/// Clears the cached state when dropped, because the cache is valid only while signals are being watched.
 struct Heard<'a>(&'a Service);
 
 impl Heard<'_> {
@@ -393,7 +400,7 @@ impl Drop for Heard<'_> {
     }
 }
 
-/// A start that nobody waits for any more is taken back; until then nobody else has the turn.
+/// Stops the unit when dropped, to roll back a cancelled start. Holds the transition lock until the stop is enqueued.
 struct Undo {
     line: Line,
     unit: String,
@@ -402,11 +409,11 @@ struct Undo {
 
 impl Drop for Undo {
     fn drop(&mut self) {
-        if let (Some(turn), Ok(runtime)) = (self.turn.take(), tokio::runtime::Handle::try_current()) {
-            let (line, unit) = (self.line.clone(), self.unit.clone());
+        if let (Some(transition_lock), Ok(runtime)) = (self.turn.take(), tokio::runtime::Handle::try_current()) {
+            let (connection, unit) = (self.line.clone(), self.unit.clone());
             runtime.spawn(async move {
-                let _ = line.path("StopUnit", &job(&unit)).await;
-                drop(turn);
+                let _ = connection.path("StopUnit", &job(&unit)).await;
+                drop(transition_lock);
             });
         }
     }
@@ -420,12 +427,12 @@ impl Resource for Service {
     fn forget(self: Arc<Self>) -> Future<()> {
         Box::pin(async move {
             let Some(permission) = &self.permission else { return };
-            let Ok(line) = self.bus.line().await else { return };
-            let folders = line.unit_folders().await.unwrap_or_default();
-            if permission.waive(&folders)
-                && let Err(error) = line.manager("Reload", &[]).await
+            let Ok(connection) = self.bus.line().await else { return };
+            let dirs = connection.unit_folders().await.unwrap_or_default();
+            if permission.waive(&dirs)
+                && let Err(error) = connection.manager("Reload", &[]).await
             {
-                tracing::warn!(unit = self.unit, %error, "systemd has not read its units anew: `systemctl daemon-reload`");
+                tracing::warn!(unit = self.unit, %error, "cannot reload systemd; run `systemctl daemon-reload`");
             }
         })
     }
@@ -435,7 +442,7 @@ impl Resource for Service {
             loop {
                 match self.lost().await {
                     Ok(outcome) | Err(Stop::Refused(outcome)) => return outcome,
-                    // A systemd that cannot be heard is no failure of its units.
+                    // A lost connection to systemd is not a failure of the unit.
                     Err(Stop::Broken(_)) => sleep(AGAIN).await,
                 }
             }

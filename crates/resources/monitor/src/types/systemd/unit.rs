@@ -2,96 +2,96 @@
 
 use resource_api::{Failure, Outcome};
 
-/// Kinds of units that can be started and stopped for a purpose. Slices and scopes hold others' processes,
-/// devices come and go by themselves.
+/// The supported unit types. Slices and scopes only group other processes, and device units cannot be started or
+/// stopped.
 const KINDS: [&str; 6] = ["service", "socket", "timer", "path", "mount", "target"];
 
-/// The longest name that systemd takes.
+/// The maximum length of a unit name in systemd.
 const NAME_MAX: usize = 255;
 
-/// The full name: `nginx` means `nginx.service`.
+/// Returns the full unit name: `nginx` means `nginx.service`.
 ///
 /// # Errors
-/// Why it cannot be one.
+/// Returns a message if the name is invalid or the unit type is not supported.
 pub(super) fn name(given: &str) -> Result<String, String> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-' | '@' | '\\');
-    if given.is_empty() || !given.chars().all(fits) {
-        return Err("a unit's name has only letters, digits and `_.-@`".to_owned());
+    let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-' | '@' | '\\');
+    if given.is_empty() || !given.chars().all(is_valid_char) {
+        return Err("a unit name may contain only letters, digits and `_.-@`".to_owned());
     }
     let (stem, kind) = given.rsplit_once('.').unwrap_or((given, ""));
     let full = match kind {
         kind if KINDS.contains(&kind) => given.to_owned(),
         "slice" | "scope" | "device" | "swap" | "automount" => {
-            return Err(format!("a cluster cannot run a {kind}; it can: {}", KINDS.join(", ")));
+            return Err(format!("{kind} units are not supported; use one of {}", KINDS.join(", ")));
         }
         _ => format!("{given}.service"),
     };
     if full.len() > NAME_MAX {
-        return Err(format!("a unit's name has at most {NAME_MAX} characters"));
+        return Err(format!("a unit name may have at most {NAME_MAX} characters"));
     }
     if stem.ends_with('@') || given.ends_with('@') {
-        return Err(format!("`{full}` is a template; name an instance, such as `{stem}1`"));
+        return Err(format!("`{full}` is a template; specify an instance, such as `{stem}1`"));
     }
     Ok(full)
 }
 
-/// The interface that has the properties of this kind of unit.
+/// Returns the D-Bus interface with the type-specific properties of the unit.
 pub(super) fn interface(name: &str) -> String {
     let kind = name.rsplit_once('.').map_or("service", |(_, kind)| kind);
     let (first, rest) = kind.split_at(1);
     format!("org.freedesktop.systemd1.{}{rest}", first.to_uppercase())
 }
 
-/// What systemd says of a unit.
+/// The state of a unit, as reported by systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct State {
     pub(super) unit: String,
     pub(super) load: String,
     pub(super) active: String,
     pub(super) sub: String,
-    /// Why it ended; `success` if there is nothing to say.
+    /// The `Result` property: the cause of the failure, or `success`.
     pub(super) result: String,
     /// The exit code or signal of its main process.
     pub(super) status: i32,
 }
 
 impl State {
-    /// Whether it does what it is for.
+    /// Whether the unit is active.
     pub(super) fn runs(&self) -> bool {
         matches!(self.active.as_str(), "active" | "reloading" | "refreshing")
     }
 
-    /// Whether it is neither up nor down, and will be one of them.
+    /// Whether the unit is in a transitional state.
     ///
-    /// One that waits for systemd to start it again is not: that may be hours from now (`RestartSec=`).
+    /// Waiting for an automatic restart does not count, because that can take hours (`RestartSec=`).
     pub(super) fn moves(&self) -> bool {
         !self.sub.starts_with("auto-restart")
             && matches!(self.active.as_str(), "activating" | "deactivating" | "maintenance")
     }
 
-    /// Whether it is over, and nothing brings it back by itself.
+    /// Whether the unit is stopped and will not restart by itself.
     pub(super) fn down(&self) -> bool {
         !self.runs() && matches!(self.active.as_str(), "inactive" | "failed")
     }
 
-    /// What is wrong with its file, if something is.
+    /// Returns a failure if the unit file is missing, masked or invalid.
     pub(super) fn unusable(&self) -> Option<Outcome> {
         let unit = &self.unit;
         let (failure, why) = match self.load.as_str() {
             "loaded" | "merged" | "stub" | "" => return None,
             "not-found" => {
-                (Failure::NotInstalled, format!("there is no unit {unit} on this node; install its package"))
+                (Failure::NotInstalled, format!("unit {unit} does not exist on this node; install its package"))
             }
-            "masked" => (Failure::Arguments, format!("{unit} is masked; `systemctl unmask {unit}`")),
+            "masked" => (Failure::Arguments, format!("{unit} is masked; run `systemctl unmask {unit}`")),
             load => (
                 Failure::Arguments,
-                format!("{unit} is not loaded ({load}); `systemd-analyze verify {unit}`"),
+                format!("{unit} is not loaded ({load}); run `systemd-analyze verify {unit}`"),
             ),
         };
         Some(Outcome::failed(failure, why))
     }
 
-    /// For a look at one that should run.
+    /// Returns the health check outcome for a unit that should be running.
     pub(super) fn look(&self) -> Outcome {
         match self.active.as_str() {
             _ if self.runs() => Outcome::running(),
@@ -100,7 +100,7 @@ impl State {
         }
     }
 
-    /// For one who asks whether it runs, once it has settled: what failed does not run.
+    /// Returns the probe outcome for a settled unit. A failed unit counts as not running.
     pub(super) fn probed(&self) -> Outcome {
         match self.active.as_str() {
             _ if self.runs() => Outcome::running(),
@@ -109,42 +109,43 @@ impl State {
         }
     }
 
-    /// How it is, and where it is told why.
+    /// Describes the state, with the command that shows the unit's log.
     pub(super) fn sentence(&self) -> String {
         let Self { unit, active, sub, result, status, .. } = self;
         let why = match result.as_str() {
             "" | "success" => String::new(),
-            "exit-code" => format!(": its main process ended with code {status}"),
-            "signal" | "core-dump" => format!(": its main process was ended by signal {status}"),
+            "exit-code" => format!(": its main process exited with code {status}"),
+            "signal" | "core-dump" => format!(": its main process was killed by signal {status}"),
             result => format!(": {result}"),
         };
-        let own = match sub.as_str() {
-            "auto-restart" => "; systemd restarts it by itself (Restart=)",
+        let restart_note = match sub.as_str() {
+            "auto-restart" => "; systemd will restart it automatically (Restart=)",
             _ => "",
         };
-        format!("{unit} is {active} ({sub}){why}{own}; `journalctl -u {unit}` tells more")
+        format!("{unit} is {active} ({sub}){why}{restart_note}; see `journalctl -u {unit}`")
     }
 }
 
-/// Who starts a unit besides the cluster, and how that is ended; nothing, if nobody does.
+/// Describes what else can start the unit besides the cluster, and how to disable that. Empty if nothing can.
 ///
-/// `file` is what systemd says of its file, `by` are the sockets, timers and paths that start it, and `with` the
-/// units that want it started whenever they are. Those of one that is enabled are not named: they go with it.
-pub(super) fn others_start_it(unit: &str, file: &str, by: &[String], with: &[String]) -> String {
-    let mut told = Vec::new();
-    if file.starts_with("enabled") {
-        told.push(format!("{unit} is enabled, and starts at boot by itself; `systemctl disable {unit}`"));
-    } else if !with.is_empty() {
-        let with = with.join(" ");
-        told.push(format!(
-            "{unit} is started with {with} too; `systemctl list-dependencies --reverse {unit}` shows why"
+/// `file_state` is the `UnitFileState` property, `triggers` are the sockets, timers and paths that activate the unit,
+/// and `dependents` are the units that want or require it. The dependents of an enabled unit are not listed, because
+/// disabling it removes them.
+pub(super) fn others_start_it(unit: &str, file_state: &str, triggers: &[String], dependents: &[String]) -> String {
+    let mut warnings = Vec::new();
+    if file_state.starts_with("enabled") {
+        warnings.push(format!("{unit} is enabled and starts at boot; run `systemctl disable {unit}`"));
+    } else if !dependents.is_empty() {
+        let dependents = dependents.join(" ");
+        warnings.push(format!(
+            "{unit} is also started with {dependents}; see `systemctl list-dependencies --reverse {unit}`"
         ));
     }
-    if !by.is_empty() {
-        let by = by.join(" ");
-        told.push(format!("{unit} is started by {by} too; `systemctl disable --now {by}`"));
+    if !triggers.is_empty() {
+        let triggers = triggers.join(" ");
+        warnings.push(format!("{unit} is also started by {triggers}; run `systemctl disable --now {triggers}`"));
     }
-    told.join(". ")
+    warnings.join(". ")
 }
 
 #[cfg(test)]
@@ -167,15 +168,15 @@ mod tests {
     #[test]
     fn whoever_else_starts_a_unit_is_told_with_the_command_that_ends_it() {
         let many = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let told =
-            |file, by: &[&str], with: &[&str]| others_start_it("x.service", file, &many(by), &many(with));
-        assert_eq!(told("disabled", &[], &[]), "");
-        let enabled = told("enabled-runtime", &[], &["multi-user.target"]);
+        let describe =
+            |file_state, triggers: &[&str], dependents: &[&str]| others_start_it("x.service", file_state, &many(triggers), &many(dependents));
+        assert_eq!(describe("disabled", &[], &[]), "");
+        let enabled = describe("enabled-runtime", &[], &["multi-user.target"]);
         assert_eq!(
             enabled,
-            "x.service is enabled, and starts at boot by itself; `systemctl disable x.service`"
+            "x.service is enabled and starts at boot; run `systemctl disable x.service`"
         );
-        let pulled = told("static", &["x.socket", "x.timer"], &["y.service"]);
+        let pulled = describe("static", &["x.socket", "x.timer"], &["y.service"]);
         let parts =
             ["started with y.service", "started by x.socket x.timer", "disable --now x.socket x.timer"];
         assert!(parts.iter().all(|part| pulled.contains(part)), "{pulled}");
@@ -192,8 +193,8 @@ mod tests {
             status: 9,
         };
         assert!(!state.moves() && !state.down() && !state.look().is_good());
-        let said = state.look().text;
-        assert!(["signal 9", "Restart=", "journalctl"].iter().all(|part| said.contains(part)), "{said}");
+        let text = state.look().text;
+        assert!(["signal 9", "Restart=", "journalctl"].iter().all(|part| text.contains(part)), "{text}");
         let failed = State { active: "failed".to_owned(), ..state };
         assert_eq!(failed.probed().verdict, Outcome::not_running().verdict);
     }

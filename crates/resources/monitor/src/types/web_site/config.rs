@@ -1,37 +1,36 @@
-//! The configuration of a site's nginx, generated.
+//! Generates the nginx configuration of a site.
 //!
-//! Whatever comes from the declaration stands in double quotes, in which nginx knows a backslash for a
-//! quote and a backslash. What it cannot quote is refused: `$`, which begins a variable even in quotes,
-//! and control characters.
+//! Every value from the cluster configuration is put in double quotes, with quotes and backslashes escaped. Characters
+//! that nginx cannot quote are rejected: `$`, which starts a variable even in quotes, and control characters.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// What a configuration is made of.
+/// The inputs of the configuration.
 pub(super) struct Site<'a> {
     pub(super) root: &'a str,
     pub(super) listen: SocketAddr,
     pub(super) server_name: Option<&'a str>,
-    /// A folder of its own.
+    /// The site's runtime directory.
     pub(super) folder: &'a Path,
-    /// User and group of the workers; as the master, if nothing is said.
+    /// User and group of the workers; `None` runs them as the user of the master process.
     pub(super) user: Option<(&'a str, &'a str)>,
-    /// The table of types of files.
+    /// The path of the MIME types file.
     pub(super) mime_types: Option<&'a str>,
-    /// Which parts that keep temporary files this nginx has, of [`TEMPORARY`].
+    /// The modules in [`TEMP_FILE_MODULES`] that this nginx has.
     pub(super) parts: &'a [&'a str],
 }
 
-/// The parts of nginx that keep temporary files, if they are built in.
+/// The optional nginx modules that use temporary files.
 pub(super) const TEMPORARY: [&str; 4] = ["proxy", "fastcgi", "uwsgi", "scgi"];
 
-/// A text that nginx cannot quote.
+/// A character that nginx cannot quote, and the string that contains it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("nginx cannot have `{0}` in `{1}`: use a name without it, such as that of a symbolic link")]
+#[error("nginx does not allow `{0}` in `{1}`; use a name without that character, such as a symbolic link")]
 pub(super) struct Unquotable(pub(super) String, pub(super) String);
 
-/// The text in nginx's quotes.
+/// Quotes a string for the nginx configuration.
 pub(super) fn quoted(text: &str) -> Result<String, Unquotable> {
     let mut quoted = String::from("\"");
     for c in text.chars() {
@@ -48,27 +47,27 @@ pub(super) fn quoted(text: &str) -> Result<String, Unquotable> {
 }
 
 impl Site<'_> {
-    /// The file.
+    /// Generates the content of the configuration file.
     pub(super) fn config(&self) -> Result<String, Unquotable> {
-        let in_folder = |name: &str| quoted(&self.folder.join(name).to_string_lossy());
+        let in_run_dir = |name: &str| quoted(&self.folder.join(name).to_string_lossy());
         let mut text = String::from("# Made anew at each start.\ndaemon off;\nworker_processes 1;\n");
-        // Writing to a text cannot fail.
+        // Writing to a `String` cannot fail.
         if let Some((user, group)) = self.user {
             let _ = writeln!(text, "user {} {};", quoted(user)?, quoted(group)?);
         }
-        let _ = writeln!(text, "pid {};", in_folder("nginx.pid")?);
+        let _ = writeln!(text, "pid {};", in_run_dir("nginx.pid")?);
         text += "error_log stderr warn;\nevents { worker_connections 1024; }\nhttp {\n";
         if let Some(types) = self.mime_types {
             let _ = writeln!(text, "  include {};", quoted(types)?);
         }
         text += "  default_type application/octet-stream;\n  access_log off;\n  server_tokens off;\n";
         text += "  sendfile on;\n";
-        let _ = writeln!(text, "  client_body_temp_path {};", in_folder("client_body")?);
-        for part in self.parts {
-            let _ = writeln!(text, "  {part}_temp_path {};", in_folder(part)?);
+        let _ = writeln!(text, "  client_body_temp_path {};", in_run_dir("client_body")?);
+        for module in self.parts {
+            let _ = writeln!(text, "  {module}_temp_path {};", in_run_dir(module)?);
         }
         if self.server_name.is_some() {
-            // Of two sites at one address the first answers to every name, unless one is named for that.
+            // Without an explicit default server, the first server on an address responds to every host name.
             let _ = writeln!(text, "  server {{ listen {} default_server; return 444; }}", self.listen);
         }
         let name = self.server_name.map_or_else(|| Ok("_".to_owned()), quoted)?;
@@ -86,7 +85,7 @@ mod tests {
     fn what_nginx_can_quote_is_quoted_and_the_rest_is_refused() {
         assert_eq!(quoted(r#"/a b;{}#'"\"#).unwrap(), r#""/a b;{}#'\"\\""#);
         for bad in ["/srv/$host", "/a\nb", "/a\u{7f}"] {
-            assert!(quoted(bad).unwrap_err().to_string().starts_with("nginx cannot have"), "{bad:?}");
+            assert!(quoted(bad).unwrap_err().to_string().starts_with("nginx does not allow"), "{bad:?}");
         }
     }
 

@@ -1,24 +1,25 @@
-//! Checks that the folder of a site is there, and that its server may enter it.
+//! Checks that the root directory of a site exists and that the nginx workers can enter it.
 
 use crate::types::process::access::{Asking, closed, may};
 use resource_api::{Failure, Outcome};
 use std::path::Path;
 
-/// Whether this user of this group, or everybody if none is said, may look into the folder.
+/// Checks that `root` is a directory and, if a user and group are given, that this user can enter it.
 pub(super) async fn is_readable(root: &Path, user: Option<(&str, &str)>) -> Result<(), Outcome> {
-    let here = |text| Outcome::failed(Failure::Arguments, text);
+    let node_error = |text| Outcome::failed(Failure::Arguments, text);
     if !may("-d", root, Asking::Root).await? {
-        return Err(here(format!(
-            "`root`: {} is no folder on this node; make it, or let the site depend on the disk that has it",
+        return Err(node_error(format!(
+            "`root`: {} is not a directory on this node; create it, or make the site depend on the disk that \
+             contains it",
             root.display()
         )));
     }
-    // nginx gives its workers all groups of their user.
+    // nginx gives its workers all supplementary groups of their user.
     let Some((name, group)) = user else { return Ok(()) };
-    let Some(stopped) = closed(root, Asking::Member(name, group)).await? else { return Ok(()) };
-    let stopped = stopped.display();
-    Err(here(format!(
-        "`root`: nginx serves as user `{name}`, who may not enter {stopped}; `chmod o+x {stopped}` lets \
-         everybody in, `setfacl -m u:{name}:x {stopped}` only that user"
+    let Some(inaccessible) = closed(root, Asking::Member(name, group)).await? else { return Ok(()) };
+    let inaccessible = inaccessible.display();
+    Err(node_error(format!(
+        "`root`: nginx runs as user `{name}`, who cannot enter {inaccessible}; allow all users with \
+         `chmod o+x {inaccessible}`, or only that user with `setfacl -m u:{name}:x {inaccessible}`"
     )))
 }

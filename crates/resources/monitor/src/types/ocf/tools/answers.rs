@@ -1,7 +1,7 @@
-//! Answers to the tools that agents call, made of the daemon's messages and of what agents noted since.
+//! Executes tool commands, using the cluster state from the daemon and the values that agents have set since.
 //!
-//! What an agent notes holds at once for the agents of this node, and the daemon is told. It keeps it, and
-//! tells it to other nodes and to the next monitor.
+//! A value that an agent sets is immediately visible to the agents on this node, and is sent to the daemon. The daemon
+//! stores it and forwards it to the other nodes and to the next monitor.
 
 use super::command::{AttributeAction, Command, Form, Whose, understand};
 use super::{document, status};
@@ -11,7 +11,7 @@ use crate::types::ocf::clones;
 use resource_api::cluster::AttributeKeeper;
 use resource_api::{Cluster, FromMonitor, Note, ResourceId, Role};
 
-/// What Pacemaker calls infinite.
+/// Pacemaker's score `INFINITY`.
 const INFINITY: i64 = 1_000_000;
 
 const OK: u8 = 0;
@@ -22,23 +22,23 @@ const NO_SUCH: u8 = 105;
 /// Pacemaker's `CRM_EX_TIMEOUT`.
 const TIMEOUT: u8 = 124;
 
-/// The version whose words these tools have; agents read the second of them alone.
+/// The emulated Pacemaker version. Agents read only the second word.
 const VERSION: &str = "Pacemaker 2.1.5\nAnswered by a resource monitor of Steadfast\n";
 
-/// What comes of a question.
+/// The result of a tool request.
 #[derive(Debug)]
 pub(super) struct Reply {
     pub(super) answered: Answered,
-    /// What the daemon is to hear of it.
+    /// The message to send to the daemon.
     pub(super) news: Option<FromMonitor>,
-    /// The answer holds only once the daemon has told that an attribute of the whole cluster is so.
+    /// The name and value of a cluster attribute that the daemon must confirm before the response is sent.
     pub(super) once: Option<(String, Option<String>)>,
 }
 
-/// Does what a tool was called for.
-pub(super) fn answer(here: &str, known: &mut ClusterFacts, asked: &Asked) -> Reply {
-    let command = understand(&asked.tool, &asked.args).map_err(|why| (USAGE, why));
-    match command.and_then(|command| Asking { here, known, asked }.command(command)) {
+/// Parses and executes a tool request on the node `local_node`.
+pub(super) fn answer(local_node: &str, facts: &mut ClusterFacts, request: &Asked) -> Reply {
+    let command = understand(&request.tool, &request.args).map_err(|why| (USAGE, why));
+    match command.and_then(|command| Asking { here: local_node, known: facts, asked: request }.command(command)) {
         Ok((out, news)) => {
             let once = match &news {
                 Some(FromMonitor::Note { note: Note::ClusterAttribute { name, value } }) => {
@@ -48,27 +48,27 @@ pub(super) fn answer(here: &str, known: &mut ClusterFacts, asked: &Asked) -> Rep
             };
             Reply { answered: Answered { code: OK, out, err: String::new() }, news, once }
         }
-        Err((code, why)) => Reply { answered: failed(asked, code, &why), news: None, once: None },
+        Err((code, why)) => Reply { answered: failed(request, code, &why), news: None, once: None },
     }
 }
 
-/// The answer if the cluster's database did not take an attribute in time.
-pub(super) fn not_taken(asked: &Asked) -> Answered {
+/// Returns the response for an attribute that the cluster database did not commit in time.
+pub(super) fn not_taken(request: &Asked) -> Answered {
     failed(
-        asked,
+        request,
         TIMEOUT,
-        "no majority of the cluster has taken the attribute; `steadfast status` shows who is missing",
+        "the attribute was not committed by a majority; run `steadfast status` to see which nodes are down",
     )
 }
 
-fn failed(asked: &Asked, code: u8, why: &str) -> Answered {
-    Answered { code, out: String::new(), err: format!("{}: {why}\n", asked.tool) }
+fn failed(request: &Asked, code: u8, why: &str) -> Answered {
+    Answered { code, out: String::new(), err: format!("{}: {why}\n", request.tool) }
 }
 
-/// A result, or an exit code and why.
+/// A result, or an exit code and an error message.
 type ToolResult<T> = Result<T, (u8, String)>;
 
-/// What a tool prints, and what the daemon is to hear.
+/// The tool's standard output, and the message to send to the daemon.
 type Said = ToolResult<(String, Option<FromMonitor>)>;
 
 struct Asking<'a> {
@@ -79,45 +79,45 @@ struct Asking<'a> {
 
 impl Asking<'_> {
     fn command(&mut self, command: Command) -> Said {
-        let here = self.here.to_owned();
+        let local_node = self.here.to_owned();
         match command {
-            Command::Score { resource, node, what } => {
+            Command::Score { resource, node, what: action } => {
                 if let Some(resource) = resource {
                     // Pacemaker ignores the instance number of a clone (`NAME:1`).
                     self.own(resource.split_once(':').map_or(&resource, |(name, _)| name))?;
                 }
-                self.score(node.unwrap_or(here), what)
+                self.score(node.unwrap_or(local_node), action)
             }
             Command::Ban { resource, node, on } => {
                 let id = self.own(&resource)?;
-                Ok((String::new(), self.note(Note::Ban { id, node: node.unwrap_or(here), on })?))
+                Ok((String::new(), self.note(Note::Ban { id, node: node.unwrap_or(local_node), on })?))
             }
-            Command::Attribute { whose: Whose::Cluster { implied }, name, what } => {
+            Command::Attribute { whose: Whose::Cluster { implied }, name, what: action } => {
                 match self.known.cluster.attributes {
-                    // As it was before all members knew attributes of the cluster.
-                    AttributeKeeper::Nobody if implied => self.attribute(here, name, what, true),
-                    keeper => self.of_cluster(keeper, name, what),
+                    // Keep the behaviour of the release before cluster attributes.
+                    AttributeKeeper::Nobody if implied => self.attribute(local_node, name, action, true),
+                    keeper => self.of_cluster(keeper, name, action),
                 }
             }
-            Command::Attribute { whose: Whose::Node { node, lasting }, name, what } => {
-                let node = node.unwrap_or(here);
-                // A score is an attribute of this name, for those that set it for other nodes.
+            Command::Attribute { whose: Whose::Node { node, lasting }, name, what: action } => {
+                let node = node.unwrap_or(local_node);
+                // Agents set the promotion scores of other nodes through the attribute `master-RESOURCE`.
                 if let Some(of) = name.strip_prefix("master-")
                     && self.own(of).is_ok()
                 {
-                    return self.score(node, what);
+                    return self.score(node, action);
                 }
-                self.attribute(node, name, what, lasting)
+                self.attribute(node, name, action, lasting)
             }
             question => Ok((self.question(question)?, None)),
         }
     }
 
-    /// Answers what changes nothing.
+    /// Executes a read-only command.
     fn question(&self, question: Command) -> ToolResult<String> {
         let cluster = &self.known.cluster;
         let numbered =
-            || (1..).zip(&cluster.nodes).map(|(place, node)| (document::number(place, node.number), node));
+            || (1..).zip(&cluster.nodes).map(|(pos, node)| (document::number(pos, node.number), node));
         Ok(match question {
             Command::NodeName => format!("{}\n", self.here),
             Command::NodeNumber => {
@@ -159,12 +159,12 @@ impl Asking<'_> {
                 Some(all.collect::<String>()).filter(|all| !all.is_empty()).ok_or_else(no_such)?
             }
             Command::Version => VERSION.to_owned(),
-            // The others are no questions.
+            // The remaining commands print nothing.
             _ => String::new(),
         })
     }
 
-    /// The value of an attribute of a node. One that is gone has only what outlives its next start.
+    /// Returns the value of a node attribute. An offline node has only its permanent attributes.
     fn value(&self, node: &str, name: &str) -> Option<String> {
         let mut all = self.known.notes.attributes_of(node);
         let found = all.find(|(known, _, lasting)| *known == name && (*lasting || !self.is_gone(node)));
@@ -172,13 +172,13 @@ impl Asking<'_> {
     }
 
     fn is_gone(&self, node: &str) -> bool {
-        self.known.cluster.nodes.iter().any(|one| one.name == node && !one.online)
+        self.known.cluster.nodes.iter().any(|member| member.name == node && !member.online)
     }
 
-    /// An attribute of the whole cluster. It is so once the database has it, and the daemon tells.
-    fn of_cluster(&mut self, keeper: AttributeKeeper, name: String, what: AttributeAction) -> Said {
+    /// Reads or changes a cluster attribute. A change takes effect when the daemon reports it as committed.
+    fn of_cluster(&mut self, keeper: AttributeKeeper, name: String, action: AttributeAction) -> Said {
         let known = self.known.notes.of_cluster(&name).map(str::to_owned);
-        let value = match what {
+        let value = match action {
             AttributeAction::Query { quiet, default } => {
                 let value = known.or(default).ok_or_else(no_such)?;
                 return Ok((shown("crm_config", &name, &value, quiet), None));
@@ -197,18 +197,18 @@ impl Asking<'_> {
             AttributeKeeper::Database => Ok((String::new(), Some(FromMonitor::Note { note }))),
             AttributeKeeper::Nobody => Err((
                 REFUSED,
-                "attributes of the whole cluster are kept once all members are upgraded: then run \
+                "cluster attributes are not available yet; upgrade all nodes, then run \
                  `steadfast cluster upgrade`"
                     .to_owned(),
             )),
         }
     }
 
-    /// The resource whose agent this is, and which it calls so.
+    /// Returns the ID of the calling agent's resource, after checking that `name` refers to it.
     fn own(&self, name: &str) -> ToolResult<ResourceId> {
         let id = self.id()?;
         let own = id.agent_name();
-        (name == own).then_some(id).ok_or_else(|| (REFUSED, format!("{name:?} is not the resource {own:?}")))
+        (name == own).then_some(id).ok_or_else(|| (REFUSED, format!("{name:?} is not the calling resource {own:?}")))
     }
 
     fn id(&self) -> ToolResult<ResourceId> {
@@ -216,12 +216,12 @@ impl Asking<'_> {
         let id = text.split_once('/').and_then(|(group, resource)| {
             Some(ResourceId { group: group.parse().ok()?, resource: resource.parse().ok()? })
         });
-        id.ok_or_else(|| (REFUSED, format!("{text:?} is no resource")))
+        id.ok_or_else(|| (REFUSED, format!("{text:?} is not a valid resource ID")))
     }
 
-    fn score(&mut self, node: String, what: AttributeAction) -> Said {
+    fn score(&mut self, node: String, action: AttributeAction) -> Said {
         let id = self.id()?;
-        let score = match what {
+        let score = match action {
             AttributeAction::Query { quiet, default } => {
                 let known =
                     self.known.notes.score(&id, &node).filter(|_| !self.is_gone(&node)).map(score_text);
@@ -229,15 +229,15 @@ impl Asking<'_> {
                 return Ok((shown("status", "promotion", &value, quiet), None));
             }
             AttributeAction::Set(text) => {
-                Some(score_of(&text).ok_or_else(|| (USAGE, format!("{text:?} is no score")))?)
+                Some(score_of(&text).ok_or_else(|| (USAGE, format!("{text:?} is not a valid score")))?)
             }
             AttributeAction::Delete => None,
         };
         Ok((String::new(), self.note(Note::Score { id, node, score })?))
     }
 
-    fn attribute(&mut self, node: String, name: String, what: AttributeAction, lasting: bool) -> Said {
-        let value = match what {
+    fn attribute(&mut self, node: String, name: String, action: AttributeAction, lasting: bool) -> Said {
+        let value = match action {
             AttributeAction::Query { quiet, default } => {
                 let value = self.value(&node, &name).or(default).ok_or_else(no_such)?;
                 let out = match self.asked.tool.as_str() {
@@ -252,7 +252,7 @@ impl Asking<'_> {
         Ok((String::new(), self.note(Note::Attribute { node, name, value, lasting })?))
     }
 
-    /// Agents say the same at each look; it is news when it changes.
+    /// Stores a value, and returns a message for the daemon only if it changed: agents set it at every health check.
     fn note(&mut self, note: Note) -> ToolResult<Option<FromMonitor>> {
         let new = self.known.notes.take(note.clone()).map_err(|error| (REFUSED, error.to_string()))?;
         Ok(new.then_some(FromMonitor::Note { note }))
@@ -260,7 +260,7 @@ impl Asking<'_> {
 }
 
 fn no_such() -> (u8, String) {
-    // The words that Pacemaker has for it.
+    // Pacemaker's exact message.
     (NO_SUCH, "Error performing operation: No such device or address".to_owned())
 }
 
@@ -268,13 +268,13 @@ fn shown(scope: &str, name: &str, value: &str, quiet: bool) -> String {
     if quiet { format!("{value}\n") } else { format!("scope={scope}  name={name} value={value}\n") }
 }
 
-/// Where a resource runs. DRBD's agent searches for the older word for a primary.
+/// Formats the nodes on which a resource runs. The DRBD agent searches for the older term `Master`.
 fn located(cluster: &Cluster, resource: &str, quiet: bool) -> ToolResult<String> {
-    let all = cluster.instances.iter().filter(|one| one.id.agent_name() == resource);
-    let line = |one: &resource_api::cluster::ClusterInstance| match (quiet, one.role) {
-        (true, _) => format!("{}\n", one.node),
-        (false, Role::Primary) => format!("resource {resource} is running on: {} Master\n", one.node),
-        (false, _) => format!("resource {resource} is running on: {}\n", one.node),
+    let all = cluster.instances.iter().filter(|instance| instance.id.agent_name() == resource);
+    let line = |instance: &resource_api::cluster::ClusterInstance| match (quiet, instance.role) {
+        (true, _) => format!("{}\n", instance.node),
+        (false, Role::Primary) => format!("resource {resource} is running on: {} Master\n", instance.node),
+        (false, _) => format!("resource {resource} is running on: {}\n", instance.node),
     };
     let out: String = all.map(line).collect();
     if out.is_empty() && !quiet { Ok(format!("resource {resource} is NOT running\n")) } else { Ok(out) }
@@ -342,7 +342,7 @@ mod tests {
         };
         assert_eq!(says(&mut known, "crm_master -G -q").0, NO_SUCH);
         assert_eq!(tells(&mut known, "crm_master -l reboot -v 5"), score("n1", Some(5)));
-        assert_eq!(tells(&mut known, "crm_master -l reboot -v 5"), None, "no news");
+        assert_eq!(tells(&mut known, "crm_master -l reboot -v 5"), None, "unchanged");
         let other = Asked { resource: "g/other".to_owned(), ..asked("crm_master -G") };
         assert_eq!(answer("n1", &mut known, &other).answered.code, NO_SUCH);
         assert_eq!(says(&mut known, "crm_master -G -q"), (OK, "5\n".to_owned()));
@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(says(&mut known, "crm_master -v much").0, USAGE);
         let nobody = Asked { resource: "no".to_owned(), ..asked("crm_master -v 5") };
         assert_eq!(answer("n1", &mut known, &nobody).answered.code, REFUSED);
-        // A primary rates those that follow it, as pgsql does.
+        // A primary sets the scores of its replicas, as pgsql does.
         let line = "crm_attribute -l reboot -N n2 -n master-g.db -v -INFINITY";
         assert_eq!(tells(&mut known, line), score("n2", Some(-INFINITY)));
         assert_eq!(says(&mut known, "crm_master -N n2 -G -q"), (OK, "-INFINITY\n".to_owned()));
@@ -397,7 +397,7 @@ mod tests {
             }],
             ..Cluster::alone("n1")
         };
-        assert_eq!(says(&mut known, "crm_node -i").0, NO_SUCH, "its number was not told");
+        assert_eq!(says(&mut known, "crm_node -i").0, NO_SUCH, "the node number is unknown");
         assert_eq!(says(&mut known, "crm_resource -r g.db -W").1, "resource g.db is running on: n3 Master\n");
         assert_eq!(says(&mut known, "crm_resource -r g.db -W -Q").1, "n3\n");
         assert_eq!(says(&mut known, "crm_resource -r g.no -W").1, "resource g.no is NOT running\n");
@@ -430,25 +430,25 @@ mod tests {
     fn an_attribute_of_the_cluster_holds_once_the_database_has_it() {
         let mut known = cluster_facts();
         let set = "crm_attribute --type crm_config --name INFO -s redis_replication -v n1 -q";
-        let ask = "crm_attribute --type crm_config --name INFO -s redis_replication --query -q";
-        assert_eq!((says(&mut known, ask).0, says(&mut known, set).0), (NO_SUCH, OK));
-        assert_eq!(says(&mut known, ask).1, "n1\n", "without a cluster, the monitor keeps it");
+        let query = "crm_attribute --type crm_config --name INFO -s redis_replication --query -q";
+        assert_eq!((says(&mut known, query).0, says(&mut known, set).0), (NO_SUCH, OK));
+        assert_eq!(says(&mut known, query).1, "n1\n", "without a cluster, the monitor stores the attribute");
 
         let mut known = cluster_facts();
         known.cluster.attributes = AttributeKeeper::Database;
         let reply = answer("n1", &mut known, &asked(set));
         assert_eq!(reply.once, Some(("INFO".to_owned(), Some("n1".to_owned()))));
-        let Some(FromMonitor::Note { note }) = reply.news else { panic!("nobody is told") };
-        assert_eq!(says(&mut known, ask).0, NO_SUCH);
+        let Some(FromMonitor::Note { note }) = reply.news else { panic!("no message for the daemon") };
+        assert_eq!(says(&mut known, query).0, NO_SUCH);
         known.notes.take(note).unwrap();
-        assert_eq!(says(&mut known, ask).1, "n1\n");
+        assert_eq!(says(&mut known, query).1, "n1\n");
         assert_eq!(says(&mut known, "crm_attribute -n INFO").1, "scope=crm_config  name=INFO value=n1\n");
-        assert_eq!(tells(&mut known, set), None, "no news");
+        assert_eq!(tells(&mut known, set), None, "unchanged");
 
         known.cluster.attributes = AttributeKeeper::Nobody;
         let refused = answer("n1", &mut known, &asked("crm_attribute -t crm_config -n INFO -v n2")).answered;
         assert!(refused.code == REFUSED && refused.err.contains("steadfast cluster upgrade"), "{refused:?}");
-        // Without a type it was the node's in the first release.
+        // In the first release, an attribute without a type was a node attribute.
         assert!(matches!(tells(&mut known, "crm_attribute -n x -v 1"), Some(Note::Attribute { .. })));
     }
 
@@ -456,10 +456,10 @@ mod tests {
     fn agents_of_clones_hear_of_their_clone_what_they_refuse_to_start_without() {
         use resource_api::cluster::Copies;
         let mut known = cluster_facts();
-        let ask = "crm_resource --resource g.db --meta --get-parameter notify";
-        assert_eq!(says(&mut known, ask), (OK, String::new()), "one copy runs");
+        let query = "crm_resource --resource g.db --meta --get-parameter notify";
+        assert_eq!(says(&mut known, query), (OK, String::new()), "the resource is not a clone");
         known.cluster.clones.insert("g".parse().unwrap(), Copies { at_most: 3, primaries: 1 });
-        assert_eq!(says(&mut known, ask).1, "true\n");
+        assert_eq!(says(&mut known, query).1, "true\n");
         assert_eq!(says(&mut known, "crm_resource -r g.db -m -g clone-max").1, "3\n");
         assert_eq!(says(&mut known, "crm_resource -r g.db -m -g master-max").1, "1\n");
         assert_eq!(says(&mut known, "crm_resource -r g.x -m -g notify").0, REFUSED);

@@ -1,57 +1,57 @@
-//! Parses the command lines of tools.
+//! Parses the command lines of the emulated tools.
 //!
-//! Only what agents use: each tool's options as Pacemaker has them, short ones also written together.
+//! Only the Pacemaker options that agents use are supported. Short options can be combined.
 
-/// What a tool is to do.
+/// A parsed tool command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Command {
     /// An action on the promotion score of a resource; without a name, of the calling agent's resource.
     Score { resource: Option<String>, node: Option<String>, what: AttributeAction },
-    /// To an attribute.
+    /// An action on an attribute.
     Attribute { whose: Whose, name: String, what: AttributeAction },
-    /// What is an attribute on each node?
+    /// Print the value of an attribute on every node.
     AttributeOfAll { name: String },
-    /// Nothing that would make a difference here.
+    /// A command that has no effect in this emulation.
     Nothing,
-    /// What is this node called?
+    /// Print the name of this node.
     NodeName,
-    /// Which number has this node?
+    /// Print the number of this node.
     NodeNumber,
-    /// Which nodes are there?
+    /// List all nodes.
     Nodes,
-    /// What are those called that are up?
+    /// List the online nodes.
     Partition,
-    /// Is this node of a majority?
+    /// Print whether this node has quorum.
     Quorum,
-    /// How is the cluster?
+    /// Print the cluster status.
     Status(Form),
-    /// Where does a resource run? Names alone, or sentences.
+    /// Print where a resource runs; only the node names if `quiet` is set.
     Locate { resource: String, quiet: bool },
-    /// What does Pacemaker call `notify`, `clone-max` and so on of a resource?
+    /// Print a meta attribute of a resource, such as `notify` or `clone-max`.
     Meta { resource: String, name: String },
-    /// A resource is to be kept away from a node, or no more.
+    /// Ban a resource from a node, or clear the ban.
     Ban { resource: String, node: Option<String>, on: bool },
-    /// What does Pacemaker's document say: all of it, or what this expression finds?
+    /// Print the CIB, or the elements that match an XPath expression.
     Document { xpath: Option<String> },
-    /// How old is the cluster's software?
+    /// Print the Pacemaker version.
     Version,
 }
 
-/// To what an attribute belongs.
+/// The scope of an attribute.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Whose {
-    /// To a node, this one if none is named; to be kept over its next start, or not.
+    /// A node, by default this one. A `lasting` attribute survives a restart of the node.
     Node { node: Option<String>, lasting: bool },
-    /// To the whole cluster; implied, if neither that nor a node is named.
+    /// The whole cluster. `implied` is set if the command line specifies no scope.
     Cluster { implied: bool },
 }
 
-/// The form of the cluster's status.
+/// The output format of the cluster status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// A document of the newer kind (`--output-as=xml`).
+    /// The current XML format (`--output-as=xml`).
     Xml,
-    /// One of the older kind (`--as-xml`).
+    /// The legacy XML format (`--as-xml`).
     OlderXml,
     /// Text.
     Text,
@@ -65,10 +65,10 @@ pub(super) enum AttributeAction {
     Delete,
 }
 
-/// The options of a tool: its letter, its long name, and what it does.
+/// The options of a tool: short name, long name and meaning.
 type Options = &'static [(char, &'static str, Does)];
 
-/// What was given to a tool, understood; the error is for its caller.
+/// Builds a command from a tool's name and parsed options. The error is printed by the tool.
 type Meaning = fn(&str, &Given) -> Result<Command, String>;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -80,31 +80,31 @@ enum Does {
     Default,
     Name,
     Node,
-    /// Which part of a cluster's configuration it is about.
+    /// The section of the cluster configuration.
     Type,
     /// A promotion score. Its argument, the resource, is optional: it is attached, or the next word unless that
     /// starts with `-`. No other supported option has an optional argument.
     Promotion,
-    /// About which we care not; with a value.
+    /// An ignored option that takes a value.
     WithValue,
-    /// The same, without.
+    /// An ignored option without a value.
     Alone,
-    /// Of `crm_node`.
+    /// This and the following options belong to `crm_node`.
     NodeName,
     NodeNumber,
     Nodes,
     Partition,
     Quorum,
-    /// Of `attrd_updater`.
+    /// This and the following option belong to `attrd_updater`.
     OfAll,
     Delay,
-    /// For how long an attribute is meant.
+    /// The lifetime of an attribute.
     Lifetime,
-    /// Of `crm_mon`.
+    /// This and the following options belong to `crm_mon`.
     Form,
     OlderForm,
     Once,
-    /// Of `crm_resource`.
+    /// This and the following options belong to `crm_resource`.
     Ban,
     Clear,
     Resource,
@@ -112,9 +112,9 @@ enum Does {
     Meta,
     Parameter,
     Utilization,
-    /// Of `cibadmin`.
+    /// An option of `cibadmin`.
     Xpath,
-    /// Of `pacemakerd`.
+    /// An option of `pacemakerd`.
     Version,
 }
 
@@ -224,49 +224,49 @@ const CIBADMIN: Options = &[
 
 const PACEMAKERD: Options = &[('$', "version", Does::Version)];
 
-/// Understands the arguments of this tool.
+/// Parses the arguments of `tool`.
 ///
 /// # Errors
-/// Why not, for its caller.
+/// Returns the error message that the tool prints.
 pub(super) fn understand(tool: &str, args: &[String]) -> Result<Command, String> {
-    let (options, meaning): (Options, Meaning) = match tool {
+    let (options, build_command): (Options, Meaning) = match tool {
         "crm_master" | "crm_attribute" => (CRM_ATTRIBUTE, note),
         "attrd_updater" => (ATTRD_UPDATER, note),
         "crm_node" => (CRM_NODE, node),
         "crm_mon" => (CRM_MON, status),
         "crm_resource" => (CRM_RESOURCE, resource),
-        "cibadmin" => (CIBADMIN, |_, given| {
-            let document = Command::Document { xpath: given.value(Does::Xpath) };
-            given.has(Does::Query).then_some(document).ok_or("only -Q is answered here".to_owned())
+        "cibadmin" => (CIBADMIN, |_, parsed| {
+            let document = Command::Document { xpath: parsed.value(Does::Xpath) };
+            parsed.has(Does::Query).then_some(document).ok_or("only -Q is supported".to_owned())
         }),
-        "pacemakerd" => (PACEMAKERD, |_, given| {
-            given
+        "pacemakerd" => (PACEMAKERD, |_, parsed| {
+            parsed
                 .has(Does::Version)
                 .then_some(Command::Version)
-                .ok_or("only its version is told here".to_owned())
+                .ok_or("only --version is supported".to_owned())
         }),
-        _ => return Err(format!("there is no tool `{tool}`")),
+        _ => return Err(format!("unknown tool `{tool}`")),
     };
-    meaning(tool, &Given(split(options, args)?))
+    build_command(tool, &Given(split(options, args)?))
 }
 
-/// What was given, in its order.
+/// The parsed options, in command-line order.
 struct Given(Vec<(Does, Option<String>)>);
 
 impl Given {
-    fn has(&self, what: Does) -> bool {
-        self.0.iter().any(|(does, _)| *does == what)
+    fn has(&self, wanted: Does) -> bool {
+        self.0.iter().any(|(kind, _)| *kind == wanted)
     }
 
-    /// The last of them holds.
-    fn value(&self, what: Does) -> Option<String> {
-        self.0.iter().rev().find(|(does, _)| *does == what).and_then(|(_, value)| value.clone())
+    /// Returns the value of the last occurrence of an option.
+    fn value(&self, wanted: Does) -> Option<String> {
+        self.0.iter().rev().find(|(kind, _)| *kind == wanted).and_then(|(_, value)| value.clone())
     }
 }
 
-fn node(_: &str, given: &Given) -> Result<Command, String> {
-    // The last of several holds.
-    let meant = given.0.iter().rev().find_map(|(does, _)| match does {
+fn node(_: &str, parsed: &Given) -> Result<Command, String> {
+    // The last option wins.
+    let command = parsed.0.iter().rev().find_map(|(kind, _)| match kind {
         Does::NodeName => Some(Command::NodeName),
         Does::NodeNumber => Some(Command::NodeNumber),
         Does::Nodes => Some(Command::Nodes),
@@ -274,88 +274,88 @@ fn node(_: &str, given: &Given) -> Result<Command, String> {
         Does::Quorum => Some(Command::Quorum),
         _ => None,
     });
-    meant.ok_or_else(|| "only -n, -i, -l, -p and -q are answered here".to_owned())
+    command.ok_or_else(|| "only -n, -i, -l, -p and -q are supported".to_owned())
 }
 
-fn status(_: &str, given: &Given) -> Result<Command, String> {
-    match given.value(Does::Form).as_deref() {
+fn status(_: &str, parsed: &Given) -> Result<Command, String> {
+    match parsed.value(Does::Form).as_deref() {
         Some("xml") => Ok(Command::Status(Form::Xml)),
-        None if given.has(Does::OlderForm) => Ok(Command::Status(Form::OlderXml)),
-        None | Some("text") if given.has(Does::Once) => Ok(Command::Status(Form::Text)),
-        _ => Err("the status is told once (-1), as text or XML; `steadfast status` is for people".to_owned()),
+        None if parsed.has(Does::OlderForm) => Ok(Command::Status(Form::OlderXml)),
+        None | Some("text") if parsed.has(Does::Once) => Ok(Command::Status(Form::Text)),
+        _ => Err("only one-shot (-1) text or XML output is supported; use `steadfast status`".to_owned()),
     }
 }
 
-fn resource(_: &str, given: &Given) -> Result<Command, String> {
-    if given.has(Does::Utilization) {
-        // The words by which agents see that there is no configuration to write to.
-        return Err("not connected: what a resource uses is not kept by a monitor".to_owned());
+fn resource(_: &str, parsed: &Given) -> Result<Command, String> {
+    if parsed.has(Does::Utilization) {
+        // Agents match on "not connected" to detect that there is no configuration to write to.
+        return Err("not connected: utilization attributes are not supported".to_owned());
     }
-    let resource = given.value(Does::Resource).ok_or("a resource has to be named with -r");
-    if given.has(Does::Locate) {
-        return Ok(Command::Locate { resource: resource?, quiet: given.has(Does::Quiet) });
+    let resource = parsed.value(Does::Resource).ok_or("a resource must be specified with -r");
+    if parsed.has(Does::Locate) {
+        return Ok(Command::Locate { resource: resource?, quiet: parsed.has(Does::Quiet) });
     }
-    if let Some(name) = given.value(Does::Parameter).filter(|_| given.has(Does::Meta)) {
+    if let Some(name) = parsed.value(Does::Parameter).filter(|_| parsed.has(Does::Meta)) {
         return Ok(Command::Meta { resource: resource?, name });
     }
-    if !given.has(Does::Ban) && !given.has(Does::Clear) {
-        return Err("only --locate, --meta --get-parameter, --ban and --clear are answered here".to_owned());
+    if !parsed.has(Does::Ban) && !parsed.has(Does::Clear) {
+        return Err("only --locate, --meta --get-parameter, --ban and --clear are supported".to_owned());
     }
     let resource = resource?;
-    Ok(Command::Ban { resource, node: given.value(Does::Node), on: given.has(Does::Ban) })
+    Ok(Command::Ban { resource, node: parsed.value(Does::Node), on: parsed.has(Does::Ban) })
 }
 
-fn note(tool: &str, given: &Given) -> Result<Command, String> {
-    let what = match given.value(Does::Update) {
+fn note(tool: &str, parsed: &Given) -> Result<Command, String> {
+    let what = match parsed.value(Does::Update) {
         Some(value) => AttributeAction::Set(value),
-        None if given.has(Does::Delete) => AttributeAction::Delete,
-        // Nothing is delayed here.
-        None if given.has(Does::Delay) => return Ok(Command::Nothing),
-        // `crm_master -Q` asks, as does a tool that is told nothing.
-        None => AttributeAction::Query { quiet: given.has(Does::Quiet), default: given.value(Does::Default) },
+        None if parsed.has(Does::Delete) => AttributeAction::Delete,
+        // Updates are never delayed, so changing the delay has no effect.
+        None if parsed.has(Does::Delay) => return Ok(Command::Nothing),
+        // The default action is a query, as in `crm_master -Q`.
+        None => AttributeAction::Query { quiet: parsed.has(Does::Quiet), default: parsed.value(Does::Default) },
     };
-    if tool == "crm_master" || given.has(Does::Promotion) {
-        let resource = given.value(Does::Promotion).or(given.value(Does::Resource));
+    if tool == "crm_master" || parsed.has(Does::Promotion) {
+        let resource = parsed.value(Does::Promotion).or(parsed.value(Does::Resource));
         let resource = resource.filter(|name| !name.is_empty());
-        return Ok(Command::Score { resource, node: given.value(Does::Node), what });
+        return Ok(Command::Score { resource, node: parsed.value(Does::Node), what });
     }
-    let name = given.value(Does::Name).ok_or("an attribute has to be named with -n")?;
-    if given.has(Does::OfAll) && matches!(what, AttributeAction::Query { .. }) {
+    let name = parsed.value(Does::Name).ok_or("an attribute must be specified with -n")?;
+    if parsed.has(Does::OfAll) && matches!(what, AttributeAction::Query { .. }) {
         return Ok(Command::AttributeOfAll { name });
     }
-    Ok(Command::Attribute { whose: whose(tool, given)?, name, what })
+    Ok(Command::Attribute { whose: whose(tool, parsed)?, name, what })
 }
 
-/// To what an attribute belongs: as Pacemaker has it, to the whole cluster unless a node, a lifetime or a part of the
-/// configuration that holds nodes is named.
-fn whose(tool: &str, given: &Given) -> Result<Whose, String> {
-    let node = given.value(Does::Node);
+/// Determines the scope of an attribute. As in Pacemaker, it is the cluster unless a node, a lifetime or a per-node
+/// section is specified.
+fn whose(tool: &str, parsed: &Given) -> Result<Whose, String> {
+    let node = parsed.value(Does::Node);
     if tool == "attrd_updater" {
         return Ok(Whose::Node { node, lasting: false });
     }
-    match given.value(Does::Lifetime).or(given.value(Does::Type)).as_deref() {
+    match parsed.value(Does::Lifetime).or(parsed.value(Does::Type)).as_deref() {
         Some("reboot" | "status") => Ok(Whose::Node { node, lasting: false }),
         Some("forever" | "nodes") => Ok(Whose::Node { node, lasting: true }),
         None if node.is_some() => Ok(Whose::Node { node, lasting: true }),
         kind @ (None | Some("crm_config")) => Ok(Whose::Cluster { implied: kind.is_none() }),
         Some(part) => {
-            Err(format!("there are no attributes of type {part:?}; nodes, status and crm_config have some"))
+            Err(format!("unsupported attribute type {part:?}; use nodes, status or crm_config"))
         }
     }
 }
 
-/// Takes the arguments apart.
+/// Splits the arguments into options and their values.
 fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)>, String> {
-    let mut given = Vec::new();
+    let mut parsed = Vec::new();
     let mut args = args.iter().peekable();
     let is_value = |next: &&String| !next.starts_with('-');
     while let Some(arg) = args.next() {
-        let unknown = || format!("the option {arg:?} is not known");
-        let lacks = || format!("the option {arg:?} lacks its value");
+        let unknown = || format!("unknown option {arg:?}");
+        let missing_value = || format!("option {arg:?} requires a value");
         if let Some(long) = arg.strip_prefix("--") {
             let (name, value) =
                 long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
-            // Pacemaker's older names for the same.
+            // Pacemaker's legacy option names.
             let name = match name {
                 "attr-value" => "update",
                 "get-value" => "query",
@@ -365,33 +365,33 @@ fn split(options: Options, args: &[String]) -> Result<Vec<(Does, Option<String>)
                 name => name,
             };
             let found = options.iter().find(|option| !name.is_empty() && option.1 == name);
-            let does = found.ok_or_else(unknown)?.2;
+            let kind = found.ok_or_else(unknown)?.2;
             let value = match value {
-                None if does.takes_value() => Some(args.next().ok_or_else(lacks)?.clone()),
-                None if does == Does::Promotion => args.next_if(is_value).cloned(),
+                None if kind.takes_value() => Some(args.next().ok_or_else(missing_value)?.clone()),
+                None if kind == Does::Promotion => args.next_if(is_value).cloned(),
                 value => value.map(str::to_owned),
             };
-            given.push((does, value));
+            parsed.push((kind, value));
         } else if let Some(mut letters) = arg.strip_prefix('-').filter(|letters| !letters.is_empty()) {
             while let Some(letter) = letters.chars().next() {
                 letters = &letters[letter.len_utf8()..];
-                let does = options.iter().find(|option| option.0 == letter).ok_or_else(unknown)?.2;
-                if does.takes_value() && letters.is_empty() {
-                    given.push((does, Some(args.next().ok_or_else(lacks)?.clone())));
-                } else if does == Does::Promotion && letters.is_empty() {
-                    given.push((does, args.next_if(is_value).cloned()));
-                } else if does.takes_value() || does == Does::Promotion {
-                    given.push((does, Some(letters.to_owned())));
+                let kind = options.iter().find(|option| option.0 == letter).ok_or_else(unknown)?.2;
+                if kind.takes_value() && letters.is_empty() {
+                    parsed.push((kind, Some(args.next().ok_or_else(missing_value)?.clone())));
+                } else if kind == Does::Promotion && letters.is_empty() {
+                    parsed.push((kind, args.next_if(is_value).cloned()));
+                } else if kind.takes_value() || kind == Does::Promotion {
+                    parsed.push((kind, Some(letters.to_owned())));
                     break;
                 } else {
-                    given.push((does, None));
+                    parsed.push((kind, None));
                 }
             }
         } else {
-            return Err(format!("{arg:?} is no option"));
+            return Err(format!("unexpected argument {arg:?}"));
         }
     }
-    Ok(given)
+    Ok(parsed)
 }
 
 #[cfg(test)]
@@ -407,18 +407,18 @@ mod tests {
     #[test]
     fn what_agents_write_is_understood() {
         let set = |value: &str| AttributeAction::Set(value.to_owned());
-        let ask = |quiet| AttributeAction::Query { quiet, default: None };
+        let query = |quiet| AttributeAction::Query { quiet, default: None };
         let mine = |what| Ok(Command::Score { resource: None, node: None, what });
         assert_eq!(parse_line("crm_master -l reboot -v 5"), mine(set("5")));
         assert_eq!(parse_line("crm_master -Q -l reboot -v -INFINITY"), mine(set("-INFINITY")));
         assert_eq!(parse_line("crm_master -v -10 -l reboot"), mine(set("-10")));
         assert_eq!(parse_line("crm_master -l reboot -D"), mine(AttributeAction::Delete));
         assert_eq!(parse_line("crm_attribute -p -v 100"), mine(set("100")));
-        assert_eq!(parse_line("crm_attribute -p -G --quiet"), mine(ask(true)));
+        assert_eq!(parse_line("crm_attribute -p -G --quiet"), mine(query(true)));
         let other = Some("n2".to_owned());
         assert_eq!(
             parse_line("crm_master -N n2 -l reboot -G"),
-            Ok(Command::Score { resource: None, node: other.clone(), what: ask(false) })
+            Ok(Command::Score { resource: None, node: other.clone(), what: query(false) })
         );
         let a = |node: &Option<String>, what, lasting| {
             let whose = Whose::Node { node: node.clone(), lasting };
@@ -427,10 +427,10 @@ mod tests {
         let of_cluster = |what, implied| {
             Ok(Command::Attribute { whose: Whose::Cluster { implied }, name: "a-b".to_owned(), what })
         };
-        // As redis and mysql keep the primary's name, and azure-events its state.
+        // redis and mysql store the primary's name this way, and azure-events its state.
         let line = "crm_attribute --type crm_config --name a-b -s redis_replication";
         assert_eq!(parse_line(&format!("{line} -v n1 -q")), of_cluster(set("n1"), false));
-        assert_eq!(parse_line(&format!("{line} --query -q")), of_cluster(ask(true), false));
+        assert_eq!(parse_line(&format!("{line} --query -q")), of_cluster(query(true), false));
         assert_eq!(parse_line("crm_attribute --name a-b --update 1"), of_cluster(set("1"), true));
         assert_eq!(parse_line("attrd_updater -n a-b --update-delay --delay 0"), Ok(Command::Nothing));
         assert_eq!(
@@ -447,10 +447,10 @@ mod tests {
         });
         assert_eq!(
             parse_line("crm_attribute --type nodes --node n2 -na-b -G -q"),
-            a(&other, ask(true), true)
+            a(&other, query(true), true)
         );
         assert_eq!(parse_line("attrd_updater -n a-b -U 3 -q"), a(&None, set("3"), false));
-        assert_eq!(parse_line("attrd_updater --query -n a-b -N n2"), a(&other, ask(false), false));
+        assert_eq!(parse_line("attrd_updater --query -n a-b -N n2"), a(&other, query(false), false));
         assert_eq!(parse_line("crm_node -n"), Ok(Command::NodeName));
         assert_eq!(parse_line("crm_node --list"), Ok(Command::Nodes));
         assert_eq!(parse_line("crm_node -i"), Ok(Command::NodeNumber));
@@ -478,7 +478,7 @@ mod tests {
             let unnamed = Command::Score { resource: None, node: None, what: AttributeAction::Delete };
             assert_eq!(parse_line(line), Ok(unnamed), "{line}");
         }
-        assert!(parse_line("crm_attribute -p g.db extra -D").unwrap_err().contains("is no option"));
+        assert!(parse_line("crm_attribute -p g.db extra -D").unwrap_err().contains("unexpected argument"));
     }
 
     #[test]
@@ -517,26 +517,26 @@ mod tests {
     #[test]
     fn what_is_not_understood_is_said() {
         for (line, why) in [
-            ("crm_attribute -n", "lacks its value"),
-            ("crm_attribute -n a --wrong", "\"--wrong\" is not known"),
-            ("crm_attribute --", "\"--\" is not known"),
-            ("crm_attribute -G", "named with -n"),
-            ("crm_attribute -t tickets -n x -v 1", "no attributes of type \"tickets\""),
-            ("crm_master ä", "is no option"),
-            ("crm_master -ä", "is not known"),
+            ("crm_attribute -n", "requires a value"),
+            ("crm_attribute -n a --wrong", "unknown option \"--wrong\""),
+            ("crm_attribute --", "unknown option \"--\""),
+            ("crm_attribute -G", "specified with -n"),
+            ("crm_attribute -t tickets -n x -v 1", "unsupported attribute type \"tickets\""),
+            ("crm_master ä", "unexpected argument"),
+            ("crm_master -ä", "unknown option"),
             ("crm_node -V", "only -n, -i, -l, -p and -q"),
-            ("crm_mon", "told once (-1)"),
-            ("crm_mon -1 --output-as=html", "told once (-1)"),
-            ("crm_mon -p /run/x -d", "is not known"),
+            ("crm_mon", "only one-shot (-1)"),
+            ("crm_mon -1 --output-as=html", "only one-shot (-1)"),
+            ("crm_mon -p /run/x -d", "unknown option"),
             ("crm_resource -Q -r vm -z -g cpu", "not connected"),
-            ("crm_resource -r vm -F", "is not known"),
+            ("crm_resource -r vm -F", "unknown option"),
             ("crm_resource -r vm", "only --locate, "),
-            ("crm_resource -W", "named with -r"),
-            ("crm_resource -B", "named with -r"),
-            ("cibadmin -D --xpath //x", "is not known"),
-            ("pacemakerd -S", "is not known"),
-            ("crm_node ", "is no option"),
-            ("rm -rf", "no tool `rm`"),
+            ("crm_resource -W", "specified with -r"),
+            ("crm_resource -B", "specified with -r"),
+            ("cibadmin -D --xpath //x", "unknown option"),
+            ("pacemakerd -S", "unknown option"),
+            ("crm_node ", "unexpected argument"),
+            ("rm -rf", "unknown tool `rm`"),
         ] {
             let error = parse_line(line).unwrap_err();
             assert!(error.contains(why), "{line}: {error}");

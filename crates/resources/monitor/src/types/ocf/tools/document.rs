@@ -1,8 +1,8 @@
-//! Pacemaker's document (`cibadmin -Q`), as far as agents read it: the nodes, and the attributes of them and of the cluster.
+//! The subset of Pacemaker's CIB (`cibadmin -Q`) that agents read: nodes, node attributes and cluster attributes.
 //!
-//! Agents find attributes of other nodes in it, by an expression, and search the answer line by line. An expression for
-//! anything else is refused: a cluster for which the answer "there is none" were made up would lose data. `rabbitmq-cluster`
-//! deletes its own if no other node is there.
+//! Agents query it with XPath for attributes of other nodes, and search the output line by line. A query for any other
+//! element is rejected, because a false empty result could lose data: `rabbitmq-cluster` deletes its own data if it
+//! finds no other node.
 
 use crate::kind::ClusterFacts;
 use crate::types::ocf::xml::Element;
@@ -10,7 +10,7 @@ use quick_xml::escape::escape;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The elements that there are. What else Pacemaker has, such as `primitive`, is not told.
+/// The supported elements. Other Pacemaker elements, such as `primitive`, are not emulated.
 const ELEMENTS: [&str; 12] = [
     "*",
     "cib",
@@ -46,15 +46,15 @@ fn pairs<'a>(
     })
 }
 
-/// The document as a tree.
-pub(super) fn tree(known: &ClusterFacts) -> Element {
-    let (cluster, notes) = (&known.cluster, &known.notes);
+/// Builds the CIB as an element tree.
+pub(super) fn tree(facts: &ClusterFacts) -> Element {
+    let (cluster, notes) = (&facts.cluster, &facts.notes);
     let options = "cib-bootstrap-options";
     let properties = holding(
         element("cluster_property_set", [("id", options.to_owned())]),
         pairs(options, notes.attributes_of_cluster()),
     );
-    let numbered = (1..).zip(&cluster.nodes).map(|(place, node)| (number(place, node.number), node));
+    let numbered = (1..).zip(&cluster.nodes).map(|(position, node)| (number(position, node.number), node));
     let (mut nodes, mut states) = (element("nodes", []), element("status", []));
     for (id, node) in numbered {
         let of_kind = |lasts| {
@@ -62,18 +62,18 @@ pub(super) fn tree(known: &ClusterFacts) -> Element {
             all.map(|(name, value, _)| (name, value))
         };
         let set = format!("nodes-{id}");
-        let kept = holding(element("instance_attributes", [("id", set.clone())]), pairs(&set, of_kind(true)));
+        let permanent = holding(element("instance_attributes", [("id", set.clone())]), pairs(&set, of_kind(true)));
         let itself = [("id", id.clone()), ("uname", node.name.clone())];
-        nodes.children.push(holding(element("node", itself.clone()), [kept]));
+        nodes.children.push(holding(element("node", itself.clone()), [permanent]));
 
         let set = format!("status-{id}");
-        let gone = !node.online;
-        let passing = of_kind(false).filter(|_| !gone);
-        let passing = holding(element("instance_attributes", [("id", set.clone())]), pairs(&set, passing));
-        let passing = holding(element("transient_attributes", [("id", id)]), [passing]);
-        let crmd = if gone { "offline" } else { "online" };
+        let is_offline = !node.online;
+        let transient = of_kind(false).filter(|_| !is_offline);
+        let transient = holding(element("instance_attributes", [("id", set.clone())]), pairs(&set, transient));
+        let transient = holding(element("transient_attributes", [("id", id)]), [transient]);
+        let crmd = if is_offline { "offline" } else { "online" };
         let states_of = [("crmd", crmd.to_owned()), ("in_ccm", node.online.to_string())];
-        states.children.push(holding(element("node_state", itself.into_iter().chain(states_of)), [passing]));
+        states.children.push(holding(element("node_state", itself.into_iter().chain(states_of)), [transient]));
     }
     let configuration =
         holding(element("configuration", []), [holding(element("crm_config", []), [properties]), nodes]);
@@ -82,12 +82,12 @@ pub(super) fn tree(known: &ClusterFacts) -> Element {
     holding(element("cib", root), [configuration, states])
 }
 
-/// The number of a node; its place in the list where it was not told.
-pub(super) fn number(place: usize, number: u64) -> String {
-    if number == 0 { place.to_string() } else { number.to_string() }
+/// Returns the node's number, or its position in the node list if the number is unknown (zero).
+pub(super) fn number(position: usize, number: u64) -> String {
+    if number == 0 { position.to_string() } else { number.to_string() }
 }
 
-/// An element with what is in it, one on a line.
+/// Writes an element and its children, one per line.
 pub(super) fn write(out: &mut String, element: &Element, depth: usize) {
     let indent = "  ".repeat(depth);
     let _ = write!(out, "{indent}<{}", element.name);
@@ -103,13 +103,13 @@ pub(super) fn write(out: &mut String, element: &Element, depth: usize) {
     let _ = writeln!(out, "{indent}</{}>", element.name);
 }
 
-/// What an expression finds, as `cibadmin` prints it; nothing: there is no such thing.
+/// Evaluates an XPath expression and formats the matches as `cibadmin` does. Returns `None` if nothing matches.
 ///
 /// # Errors
-/// Why it is not answered.
-pub(super) fn find(known: &ClusterFacts, xpath: &str) -> Result<Option<String>, String> {
+/// Returns a message if the expression is not supported.
+pub(super) fn find(facts: &ClusterFacts, xpath: &str) -> Result<Option<String>, String> {
     let steps = steps(xpath)?;
-    let outside = holding(Element::default(), [tree(known)]);
+    let outside = holding(Element::default(), [tree(facts)]);
     let mut found: Vec<&Element> = vec![&outside];
     for step in &steps {
         let mut next: Vec<&Element> = Vec::new();
@@ -121,20 +121,20 @@ pub(super) fn find(known: &ClusterFacts, xpath: &str) -> Result<Option<String>, 
     let mut out = String::new();
     match found[..] {
         [] => return Ok(None),
-        [one] => write(&mut out, one, 0),
+        [matched] => write(&mut out, matched, 0),
         _ => {
             out.push_str("<xpath-query>\n");
-            found.iter().for_each(|one| write(&mut out, one, 1));
+            found.iter().for_each(|matched| write(&mut out, matched, 1));
             out.push_str("</xpath-query>\n");
         }
     }
     Ok(Some(out))
 }
 
-/// A part of an expression: `//node_state[@crmd='online']`.
+/// A location step of an XPath expression, such as `//node_state[@crmd='online']`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Step {
-    /// At any depth, and not only right below.
+    /// Whether the step matches all descendants (`//`) instead of only children (`/`).
     deep: bool,
     element: String,
     tests: Vec<Test>,
@@ -157,8 +157,8 @@ impl Test {
 
 fn select<'a>(within: &'a Element, step: &Step, found: &mut Vec<&'a Element>) {
     for child in &within.children {
-        let is_it = step.element == "*" || step.element == child.name;
-        if is_it && step.tests.iter().all(|test| test.holds(&child.attributes)) {
+        let name_matches = step.element == "*" || step.element == child.name;
+        if name_matches && step.tests.iter().all(|test| test.holds(&child.attributes)) {
             found.push(child);
         }
         if step.deep {
@@ -168,35 +168,35 @@ fn select<'a>(within: &'a Element, step: &Step, found: &mut Vec<&'a Element>) {
 }
 
 pub(super) fn steps(xpath: &str) -> Result<Vec<Step>, String> {
-    let unclear = || format!("the expression {xpath:?} is not understood: `//ELEMENT[@NAME='VALUE']` is");
+    let unsupported = || format!("unsupported XPath expression {xpath:?}; expected `//ELEMENT[@NAME='VALUE']`");
     let (mut rest, mut steps) = (xpath.trim(), Vec::new());
     while !rest.is_empty() {
-        rest = rest.strip_prefix('/').ok_or_else(unclear)?;
+        rest = rest.strip_prefix('/').ok_or_else(unsupported)?;
         let below = rest.strip_prefix('/');
         let (deep, step) = (below.is_some(), below.unwrap_or(rest));
-        // An attribute alone: Pacemaker shows the element that has it.
+        // For an attribute step, Pacemaker prints the element that has the attribute.
         if let Some(name) = step.strip_prefix('@') {
-            let last: &mut Step = steps.last_mut().filter(|_| !name.contains('/')).ok_or_else(unclear)?;
+            let last: &mut Step = steps.last_mut().filter(|_| !name.contains('/')).ok_or_else(unsupported)?;
             last.tests.push(Test::BeginsWith(name.to_owned(), String::new()));
             break;
         }
         let end = step.find(['/', '[']).unwrap_or(step.len());
         let (name, mut after) = step.split_at(end);
         if !ELEMENTS.contains(&name) {
-            return Err(format!("{xpath:?} asks for {name:?}: only nodes and attributes are told here"));
+            return Err(format!("{xpath:?} selects {name:?}, but only nodes and attributes are supported"));
         }
         let mut tests = Vec::new();
         while let Some(inner) = after.strip_prefix('[') {
-            let (all, then) = inner.split_once(']').ok_or_else(unclear)?;
-            for one in all.split(" and ") {
-                tests.push(test(one.trim()).ok_or_else(unclear)?);
+            let (all, then) = inner.split_once(']').ok_or_else(unsupported)?;
+            for predicate in all.split(" and ") {
+                tests.push(test(predicate.trim()).ok_or_else(unsupported)?);
             }
             after = then;
         }
         steps.push(Step { deep, element: name.to_owned(), tests });
         rest = after;
     }
-    if steps.is_empty() { Err(unclear()) } else { Ok(steps) }
+    if steps.is_empty() { Err(unsupported()) } else { Ok(steps) }
 }
 
 fn test(text: &str) -> Option<Test> {
@@ -218,7 +218,7 @@ mod tests {
     use resource_api::cluster::ClusterNode;
     use resource_api::{Cluster, Note, Notes};
 
-    /// Two nodes of which the second is gone, each with the attribute `rmq` for this life and `last` for all.
+    /// Two nodes, the second offline. Each has the transient attribute `rmq` and the permanent attribute `last`.
     fn known() -> ClusterFacts {
         let mut notes = Notes::default();
         for node in ["n1", "n2"] {
@@ -240,7 +240,7 @@ mod tests {
         let find = |xpath: &str| find(&known, xpath).unwrap();
         let one = "<nvpair id=\"status-4-rmq\" name=\"rmq\" value=\"rabbit@n1\"/>\n";
         assert_eq!(find("//node_state[@crmd='online']//nvpair[@name='rmq']").as_deref(), Some(one));
-        // One that is gone has only what lasts, so whoever looks for the others does not find it.
+        // An offline node has only permanent attributes, so a search for peers does not find it.
         assert_eq!(find("//node_state//nvpair[@name='rmq']").as_deref(), Some(one));
         let of_drbd = "/cib/status/node_state[@id='4']/transient_attributes/instance_attributes\
                        /nvpair[starts-with(@name,'rm')]";
@@ -259,13 +259,13 @@ mod tests {
     #[test]
     fn what_is_not_told_is_refused_and_not_answered_with_nothing() {
         for (xpath, why) in [
-            ("//primitive[@id='db']", "asks for \"primitive\""),
-            ("//nvpair[@name=x]", "is not understood"),
-            ("//nvpair[contains(@name,'x')]", "is not understood"),
-            ("//nvpair[@name='x'", "is not understood"),
-            ("nvpair", "is not understood"),
-            ("", "is not understood"),
-            ("//nvpair/@name/x", "is not understood"),
+            ("//primitive[@id='db']", "selects \"primitive\""),
+            ("//nvpair[@name=x]", "unsupported XPath"),
+            ("//nvpair[contains(@name,'x')]", "unsupported XPath"),
+            ("//nvpair[@name='x'", "unsupported XPath"),
+            ("nvpair", "unsupported XPath"),
+            ("", "unsupported XPath"),
+            ("//nvpair/@name/x", "unsupported XPath"),
         ] {
             let error = find(&known(), xpath).unwrap_err();
             assert!(error.contains(why), "{xpath}: {error}");

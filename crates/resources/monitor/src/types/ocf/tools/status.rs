@@ -1,13 +1,13 @@
-//! The cluster as `crm_mon` shows it, as far as agents read it: nodes, and what runs where as what.
+//! The subset of `crm_mon` output that agents read: the nodes, and the location and role of each resource.
 //!
-//! Agents do not parse this, they search it line by line with regular expressions: so the order of the
-//! attributes is that of Pacemaker, and each element has its line.
+//! Agents search the output line by line with regular expressions instead of parsing it. The attributes are therefore
+//! in Pacemaker's order, and each element is on its own line.
 
 use quick_xml::escape::escape;
 use resource_api::{Cluster, Role};
 use std::fmt::Write as _;
 
-/// The cluster as text, in the lines of `crm_mon -1`.
+/// Formats the cluster status as `crm_mon -1` does.
 pub(super) fn text(cluster: &Cluster) -> String {
     let names = |online| {
         let all = cluster.nodes.iter().filter(|node| node.online == online);
@@ -17,7 +17,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
     let mut out = format!("Cluster Summary:\n  * Partition {quorum} quorum\n\nNode List:\n");
     for (word, names) in [("Online", names(true)), ("OFFLINE", names(false))] {
         if !names.is_empty() {
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(out, "  * {word}: [ {names} ]");
         }
     }
@@ -37,18 +37,18 @@ fn role(role: Role) -> &'static str {
     }
 }
 
-/// The document, of the kind that the older option (`--as-xml`) or the newer (`--output-as=xml`) asks for.
-pub(super) fn xml(cluster: &Cluster, older: bool) -> String {
-    let root = if older { "crm_mon" } else { "pacemaker-result" };
+/// Formats the cluster status as XML, in the legacy (`--as-xml`) or the current (`--output-as=xml`) format.
+pub(super) fn xml(cluster: &Cluster, legacy: bool) -> String {
+    let root = if legacy { "crm_mon" } else { "pacemaker-result" };
     let mut out = format!("<?xml version=\"1.0\"?>\n<{root} version=\"2.1.5\">\n  <summary>\n");
     let quorate = cluster.quorate;
-    // Writing to a text cannot fail.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(
         out,
         "    <current_dc present=\"true\" with_quorum=\"{quorate}\"/>\n  </summary>\n  <nodes>"
     );
-    for (place, node) in (1..).zip(&cluster.nodes) {
-        let number = super::document::number(place, node.number);
+    for (position, node) in (1..).zip(&cluster.nodes) {
+        let number = super::document::number(position, node.number);
         let (name, online) = (escape(&node.name), node.online);
         let runs = cluster.instances.iter().filter(|instance| instance.node == node.name).count();
         let _ = writeln!(
@@ -101,9 +101,9 @@ mod tests {
             instances: vec![instance],
             ..Cluster::alone("n1")
         };
-        for older in [false, true] {
-            let text = xml(&cluster, older);
-            // The expressions of pgsql, galera and redis.
+        for legacy in [false, true] {
+            let text = xml(&cluster, legacy);
+            // The patterns that pgsql, galera and redis search for.
             for (begins, then) in [
                 ("<node name=\"n1\" ", " online=\"true\""),
                 ("<node name=\"n2&quot;&lt;\" ", " online=\"false\""),

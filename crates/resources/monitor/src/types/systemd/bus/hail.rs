@@ -1,38 +1,39 @@
-//! The greeting of D-Bus: who we are, which the kernel has told the other side already.
+//! The D-Bus authentication handshake.
 //!
-//! SASL's EXTERNAL with the user's number. Descriptors are not negotiated: none is passed here.
+//! Uses SASL EXTERNAL with the user ID, which the peer already knows from the kernel. File descriptor passing is not
+//! needed and not negotiated.
 //!
-//! All of it is sent at once, with the end of the greeting, and nothing more before the answer. A systemd
-//! that reads a call together with that end would let it lie until something else comes.
+//! The whole handshake, including `BEGIN`, is sent at once, and nothing else before the response. If systemd read a
+//! call together with `BEGIN`, it would not process the call until more data arrived.
 
 use std::io::{Error, ErrorKind};
 use std::path::Path;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-/// An answer is `OK`, and thirty-two digits.
+/// The expected response is `OK` and 32 hexadecimal digits.
 const LINE_MAX: usize = 512;
 
-/// A connection on which messages may follow.
+/// Connects and authenticates. The returned stream is ready for messages.
 pub(super) async fn connect(socket: &Path) -> std::io::Result<UnixStream> {
     let mut stream = UnixStream::connect(socket).await?;
     stream.write_all(hail(rustix::process::geteuid().as_raw()).as_bytes()).await?;
     let mut line = Vec::new();
-    // By the byte: what follows the line is not ours to take.
+    // Read byte by byte, so that no data after the line is consumed.
     while !line.ends_with(b"\r\n") {
         if line.len() == LINE_MAX {
-            return Err(Error::new(ErrorKind::InvalidData, "the answer to the greeting has no end"));
+            return Err(Error::new(ErrorKind::InvalidData, "the authentication response is too long"));
         }
         line.push(stream.read_u8().await?);
     }
     if !line.starts_with(b"OK ") {
-        let said = String::from_utf8_lossy(&line);
-        return Err(Error::new(ErrorKind::PermissionDenied, format!("it refuses us: {}", said.trim_end())));
+        let response = String::from_utf8_lossy(&line);
+        return Err(Error::new(ErrorKind::PermissionDenied, format!("authentication failed: {}", response.trim_end())));
     }
     Ok(stream)
 }
 
-/// What is said first: the number's digits, each in hexadecimal.
+/// Builds the handshake. The user ID is sent as hex-encoded decimal digits.
 fn hail(uid: u32) -> String {
     let digits = uid.to_string().bytes().map(|digit| format!("{digit:02x}")).collect::<String>();
     format!("\0AUTH EXTERNAL {digits}\r\nBEGIN\r\n")

@@ -1,30 +1,29 @@
-//! Messages of D-Bus: calls that go out, and whatever comes in.
+//! Encodes D-Bus method calls and decodes incoming messages.
 //!
-//! As the D-Bus specification has it, "Message Protocol". Fields that are not needed are checked and
-//! dropped.
+//! Follows the section "Message Protocol" of the D-Bus specification. Unused header fields are validated and discarded.
 
 use super::wire::{Arg, Garbled, Reader, Value, Writer, length};
 
-/// The specification allows 128 MiB. The longest that systemd sends are the properties of one unit, some
-/// kilobytes; a connection on which more is announced is not understood any more.
+/// The specification allows 128 MiB, but systemd's largest message here, the properties of one unit, has a few
+/// kilobytes. A larger announced length is treated as a protocol error.
 const LONGEST: usize = 16 << 20;
 
-/// The part that says how long the rest is.
+/// The size of the fixed header, which determines the length of the message.
 pub(super) const FIRST: usize = 16;
 
-/// Who is called. On its own socket systemd is alone, and takes any name; this is the one that it has.
+/// The destination of calls. On its private socket systemd accepts any name; this is its well-known one.
 const PEER: &str = "org.freedesktop.systemd1";
 
-/// What kind of message it is.
+/// The message type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// What was called answers.
+    /// The result of a call.
     Return,
-    /// What was called refuses.
+    /// The error response to a call.
     Error,
-    /// Something happened.
+    /// A signal.
     Signal,
-    /// A call, which is not for us, or what is not known yet, and to be ignored.
+    /// A method call or an unknown type. Both are ignored.
     Other,
 }
 
@@ -39,7 +38,7 @@ pub(super) struct Message {
     pub(super) body: Vec<Value>,
 }
 
-/// A call, as bytes. A serial is not zero.
+/// Encodes a method call. `serial` must not be zero.
 pub(super) fn call(serial: u32, path: &str, interface: &str, member: &str, args: &[Arg<'_>]) -> Vec<u8> {
     let mut body = Writer::default();
     let mut signature = String::new();
@@ -67,7 +66,7 @@ pub(super) fn call(serial: u32, path: &str, interface: &str, member: &str, args:
     let mut message = Writer { bytes: vec![b'l', 1, 0, 1] };
     message.u32(length(&body.bytes));
     message.u32(serial);
-    // The fields begin at 16, so what is aligned among them is aligned in the message.
+    // The fields start at offset 16, so their alignment is preserved in the message.
     message.u32(length(&fields.bytes));
     message.bytes.extend(fields.bytes);
     message.align(8);
@@ -75,54 +74,54 @@ pub(super) fn call(serial: u32, path: &str, interface: &str, member: &str, args:
     message.bytes
 }
 
-/// How long the message is that begins so.
+/// Returns the total length of the message with this fixed header.
 ///
 /// # Errors
-/// If it cannot be one, or is longer than any that is sent here.
-pub(super) fn whole(first: &[u8; FIRST]) -> Result<usize, Garbled> {
-    let big = order(first)?;
-    if first[3] != 1 {
-        return Err(Garbled("another version of the protocol"));
+/// Fails if the header is invalid or the length exceeds the limit.
+pub(super) fn whole(header: &[u8; FIRST]) -> Result<usize, Garbled> {
+    let big_endian = order(header)?;
+    if header[3] != 1 {
+        return Err(Garbled("unsupported protocol version"));
     }
-    let mut reader = Reader::new(first, big);
+    let mut reader = Reader::new(header, big_endian);
     reader.u32()?;
     let body = reader.u32()?;
     reader.u32()?;
     let fields = reader.u32()?;
-    let whole = FIRST as u64 + u64::from(fields).next_multiple_of(8) + u64::from(body);
-    usize::try_from(whole)
+    let total = FIRST as u64 + u64::from(fields).next_multiple_of(8) + u64::from(body);
+    usize::try_from(total)
         .ok()
-        .filter(|whole| *whole <= LONGEST)
-        .ok_or(Garbled("a message that is longer than any is here"))
+        .filter(|total| *total <= LONGEST)
+        .ok_or(Garbled("message too long"))
 }
 
-/// Whether it is in big-endian order.
+/// Whether the message is big-endian.
 fn order(bytes: &[u8]) -> Result<bool, Garbled> {
     match bytes.first() {
         Some(b'l') => Ok(false),
         Some(b'B') => Ok(true),
-        _ => Err(Garbled("no byte order")),
+        _ => Err(Garbled("invalid byte order mark")),
     }
 }
 
 impl Message {
-    /// From all of its bytes.
+    /// Decodes a complete message.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Fails if the message is malformed.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, Garbled> {
-        let first: &[u8; FIRST] = bytes.first_chunk().ok_or(Garbled("it ends within a value"))?;
-        if whole(first)? != bytes.len() {
-            return Err(Garbled("a message of another length than it says"));
+        let header: &[u8; FIRST] = bytes.first_chunk().ok_or(Garbled("unexpected end of data"))?;
+        if whole(header)? != bytes.len() {
+            return Err(Garbled("message length does not match the header"));
         }
-        let big = order(bytes)?;
-        let mut reader = Reader::new(bytes, big);
+        let big_endian = order(bytes)?;
+        let mut reader = Reader::new(bytes, big_endian);
         reader.u32()?;
         reader.u32()?;
         if reader.u32()? == 0 {
-            return Err(Garbled("a message without a serial"));
+            return Err(Garbled("serial is zero"));
         }
-        let kind = match first[1] {
+        let kind = match header[1] {
             2 => Kind::Return,
             3 => Kind::Error,
             4 => Kind::Signal,
@@ -133,15 +132,15 @@ impl Message {
         let signature = message.fields(&mut reader)?;
         reader.align(8)?;
         let body = bytes.get(reader.at()..).unwrap_or_default();
-        message.body = Reader::new(body, big).values(signature.as_bytes())?;
+        message.body = Reader::new(body, big_endian).values(signature.as_bytes())?;
         Ok(message)
     }
 
-    /// Reads the fields: the signature of the body.
+    /// Reads the header fields and returns the signature of the body.
     fn fields(&mut self, reader: &mut Reader<'_>) -> Result<String, Garbled> {
         let length = reader.u32()?;
         let end = usize::try_from(length).ok().and_then(|length| reader.at().checked_add(length));
-        let end = end.ok_or(Garbled("a length without measure"))?;
+        let end = end.ok_or(Garbled("length overflow"))?;
         let mut signature = String::new();
         while reader.at() < end {
             reader.align(8)?;
@@ -151,15 +150,15 @@ impl Message {
                 (3, Value::Text(b's', text)) => self.member = text,
                 (4, Value::Text(b's', text)) => self.error = text,
                 (5, Value::Number(number)) => {
-                    self.answers = u32::try_from(number).map_err(|_| Garbled("a serial below zero"))?;
+                    self.answers = u32::try_from(number).map_err(|_| Garbled("negative reply serial"))?;
                 }
                 (8, Value::Text(b'g', text)) => signature = text,
-                (1 | 3 | 4 | 5 | 8, _) => return Err(Garbled("a field of another type")),
+                (1 | 3 | 4 | 5 | 8, _) => return Err(Garbled("header field has the wrong type")),
                 _ => {}
             }
         }
         if reader.at() != end {
-            return Err(Garbled("fields that do not end where they say"));
+            return Err(Garbled("header fields exceed their declared length"));
         }
         Ok(signature)
     }
@@ -169,9 +168,9 @@ impl Message {
 mod tests {
     use super::*;
 
-    /// A signal as a systemd sends it, in either order: `JobRemoved(u, o, s, s)`.
-    fn signal(big: bool) -> Vec<u8> {
-        let u32 = |value: u32| if big { value.to_be_bytes() } else { value.to_le_bytes() };
+    /// Builds the signal `JobRemoved(u, o, s, s)` as systemd sends it, in either byte order.
+    fn signal(big_endian: bool) -> Vec<u8> {
+        let u32 = |value: u32| if big_endian { value.to_be_bytes() } else { value.to_le_bytes() };
         let text = |text: &str| [&u32(length(text.as_bytes()))[..], text.as_bytes(), b"\0"].concat();
         let pad = |mut bytes: Vec<u8>, to| {
             bytes.resize(bytes.len().next_multiple_of(to), 0);
@@ -183,7 +182,7 @@ mod tests {
         let mut body = [&u32(7)[..], &text("/job/7")[..]].concat();
         body = [pad(body, 4), text("x.service")].concat();
         body = [pad(body, 4), text("done")].concat();
-        let start = [if big { b'B' } else { b'l' }, 4, 1, 1];
+        let start = [if big_endian { b'B' } else { b'l' }, 4, 1, 1];
         let head = [start, u32(length(&body)), u32(5), u32(length(&fields))].concat();
         [pad([head, fields].concat(), 8), body].concat()
     }
@@ -198,7 +197,7 @@ mod tests {
         expected.extend(b"\x06\x01s\0\x18\0\0\0org.freedesktop.systemd1\0\0\0\0\0\0\0\0");
         expected.extend(b"\x08\x01g\0\x02si\0");
         expected.extend(b"\x01\0\0\0x\0\0\0\x09\0\0\0");
-        // Fields: four texts and the signature, without the padding behind it.
+        // The header fields are four strings and the signature, without trailing padding.
         let fields = expected.len() - FIRST - 12;
         expected[12] = u8::try_from(fields).unwrap();
         assert_eq!(bytes, expected);
@@ -211,8 +210,8 @@ mod tests {
 
     #[test]
     fn a_signal_is_read_in_either_order_and_at_no_other_length() {
-        for big in [false, true] {
-            let bytes = signal(big);
+        for big_endian in [false, true] {
+            let bytes = signal(big_endian);
             let read = Message::read(&bytes).unwrap();
             assert_eq!((read.kind, read.member.as_str()), (Kind::Signal, "JobRemoved"));
             assert_eq!(read.body.first(), Some(&Value::Number(7)));
@@ -225,7 +224,7 @@ mod tests {
                 for byte in 0..=u8::MAX {
                     let mut other = bytes.clone();
                     other[at] = byte;
-                    // Whatever it says of it, it comes to an end.
+                    // Any result is acceptable, as long as decoding terminates without a panic.
                     let _ = Message::read(&other);
                 }
             }
@@ -235,12 +234,12 @@ mod tests {
     #[test]
     fn what_announces_too_much_is_refused_before_anything_is_read() {
         for at in [4, 12] {
-            let mut first: [u8; FIRST] = *signal(false).first_chunk().unwrap();
-            first[at..at + 4].copy_from_slice(&[0xff; 4]);
-            assert!(whole(&first).is_err());
+            let mut header: [u8; FIRST] = *signal(false).first_chunk().unwrap();
+            header[at..at + 4].copy_from_slice(&[0xff; 4]);
+            assert!(whole(&header).is_err());
         }
         let mut zero = signal(false);
         zero[8..12].fill(0);
-        assert_eq!(Message::read(&zero), Err(Garbled("a message without a serial")));
+        assert_eq!(Message::read(&zero), Err(Garbled("serial is zero")));
     }
 }

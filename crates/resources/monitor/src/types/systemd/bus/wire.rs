@@ -1,23 +1,23 @@
-//! Values on the wire of D-Bus: the few that are sent, and all that may come.
+//! The D-Bus wire format: encodes the few value types that are sent, and decodes all types.
 //!
-//! What comes is not trusted: lengths end at the message, values nest at most as deep as the specification
-//! allows, padding is zero, texts are UTF-8. Either byte order is understood; ours is little-endian. Values
-//! that nobody here asks for are walked over and checked all the same.
+//! Input is untrusted: lengths must stay within the message, nesting within the specification's limit, padding must be
+//! zero, and strings must be UTF-8. Both byte orders are decoded; output is little-endian. Unused values are validated
+//! and skipped.
 
 /// "The maximum depth of container type nesting is 32 array type codes and 32 open parentheses."
 const DEEPEST: usize = 64;
 
-/// What cannot be a message, and why.
+/// The reason why a message is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("this is no D-Bus: {0}")]
+#[error("invalid D-Bus message: {0}")]
 pub(super) struct Garbled(pub(super) &'static str);
 
 type Result<T> = std::result::Result<T, Garbled>;
 
-/// What was read.
+/// A decoded value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in super::super) enum Value {
-    /// `s`, `o` or `g`, and which of them.
+    /// A string with its type code: `s`, `o` or `g`.
     Text(u8, String),
     /// Any integer of at most 32 bits.
     Number(i64),
@@ -25,7 +25,7 @@ pub(in super::super) enum Value {
     Flag(bool),
     /// An array. Its elements have one type.
     All(Vec<Value>),
-    /// Something else, well formed.
+    /// A well-formed value of any other type.
     Other,
 }
 
@@ -38,7 +38,7 @@ pub(in super::super) enum Arg<'a> {
     Number(i32),
 }
 
-/// Writes, in little-endian order.
+/// Encodes values in little-endian order.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     pub(super) bytes: Vec<u8>,
@@ -61,7 +61,7 @@ impl Writer {
         self.bytes.push(0);
     }
 
-    /// A signature, as far as this program uses them: of few letters.
+    /// Writes a signature. Those used here have only a few characters.
     pub(super) fn signature(&mut self, letters: &str) {
         self.bytes.push(u8::try_from(letters.len()).unwrap_or(u8::MAX));
         self.bytes.extend(letters.bytes());
@@ -76,12 +76,12 @@ impl Writer {
     }
 }
 
-/// The length of what this program wrote: names and paths, far below four gigabytes.
+/// Returns the length of outgoing data. That consists of names and paths, far below 4 GiB.
 pub(super) fn length(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).unwrap_or(u32::MAX)
 }
 
-/// Reads, and never beyond the end.
+/// Decodes values with bounds checks.
 pub(super) struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -89,9 +89,9 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Of bytes that begin at a multiple of eight in their message.
-    pub(super) fn new(bytes: &'a [u8], big: bool) -> Self {
-        Self { bytes, at: 0, big }
+    /// Creates a reader. `bytes` must start at a multiple of eight within the message.
+    pub(super) fn new(bytes: &'a [u8], big_endian: bool) -> Self {
+        Self { bytes, at: 0, big: big_endian }
     }
 
     pub(super) fn at(&self) -> usize {
@@ -101,43 +101,43 @@ impl<'a> Reader<'a> {
     pub(super) fn align(&mut self, to: usize) -> Result<()> {
         let padding = self.take(self.at.next_multiple_of(to) - self.at)?;
         if padding.iter().any(|byte| *byte != 0) {
-            return Err(Garbled("padding that is not zero"));
+            return Err(Garbled("non-zero padding"));
         }
         Ok(())
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8]> {
-        let end = self.at.checked_add(count).ok_or(Garbled("a length without measure"))?;
-        let taken = self.bytes.get(self.at..end).ok_or(Garbled("it ends within a value"))?;
+        let end = self.at.checked_add(count).ok_or(Garbled("length overflow"))?;
+        let taken = self.bytes.get(self.at..end).ok_or(Garbled("unexpected end of data"))?;
         self.at = end;
         Ok(taken)
     }
 
     pub(super) fn byte(&mut self) -> Result<u8> {
-        self.take(1)?.first().copied().ok_or(Garbled("it ends within a value"))
+        self.take(1)?.first().copied().ok_or(Garbled("unexpected end of data"))
     }
 
     pub(super) fn u32(&mut self) -> Result<u32> {
         self.align(4)?;
-        let bytes = self.take(4)?.try_into().map_err(|_| Garbled("it ends within a value"))?;
+        let bytes = self.take(4)?.try_into().map_err(|_| Garbled("unexpected end of data"))?;
         Ok(if self.big { u32::from_be_bytes(bytes) } else { u32::from_le_bytes(bytes) })
     }
 
     fn u16(&mut self) -> Result<u16> {
         self.align(2)?;
-        let bytes = self.take(2)?.try_into().map_err(|_| Garbled("it ends within a value"))?;
+        let bytes = self.take(2)?.try_into().map_err(|_| Garbled("unexpected end of data"))?;
         Ok(if self.big { u16::from_be_bytes(bytes) } else { u16::from_le_bytes(bytes) })
     }
 
     fn long(&mut self) -> Result<usize> {
-        usize::try_from(self.u32()?).map_err(|_| Garbled("a length without measure"))
+        usize::try_from(self.u32()?).map_err(|_| Garbled("length overflow"))
     }
 
     fn text_of(&mut self, length: usize) -> Result<&'a str> {
         let text =
-            std::str::from_utf8(self.take(length)?).map_err(|_| Garbled("a text that is not UTF-8"))?;
+            std::str::from_utf8(self.take(length)?).map_err(|_| Garbled("string is not UTF-8"))?;
         if self.byte()? != 0 || text.contains('\0') {
-            return Err(Garbled("a text that does not end where it says"));
+            return Err(Garbled("string terminator does not match its length"));
         }
         Ok(text)
     }
@@ -147,7 +147,7 @@ impl<'a> Reader<'a> {
         self.text_of(length)
     }
 
-    /// A value that says of which type it is.
+    /// Reads a variant: a signature followed by one value.
     pub(super) fn variant(&mut self) -> Result<Value> {
         self.variant_at(0)
     }
@@ -155,31 +155,31 @@ impl<'a> Reader<'a> {
     fn variant_at(&mut self, depth: usize) -> Result<Value> {
         let signature = self.signature()?.as_bytes();
         match split(signature, 0)? {
-            (one, []) => self.value(one, depth),
-            _ => Err(Garbled("a variant of several values")),
+            (single_type, []) => self.value(single_type, depth),
+            _ => Err(Garbled("variant contains more than one value")),
         }
     }
 
-    /// Values of these types, and nothing behind them.
+    /// Reads the values of `signature`, which must consume all remaining bytes.
     pub(super) fn values(&mut self, mut signature: &[u8]) -> Result<Vec<Value>> {
         let mut values = Vec::new();
         while !signature.is_empty() {
-            let (one, rest) = split(signature, 0)?;
-            values.push(self.value(one, 0)?);
+            let (single_type, rest) = split(signature, 0)?;
+            values.push(self.value(single_type, 0)?);
             signature = rest;
         }
         if self.at != self.bytes.len() {
-            return Err(Garbled("more than its signature says"));
+            return Err(Garbled("trailing data after the last value"));
         }
         Ok(values)
     }
 
-    /// A value of one complete type.
+    /// Reads a value of a single complete type.
     fn value(&mut self, kind: &[u8], depth: usize) -> Result<Value> {
         if depth > DEEPEST {
-            return Err(Garbled("values that are nested too deeply"));
+            return Err(Garbled("values are nested too deeply"));
         }
-        let (first, rest) = kind.split_first().ok_or(Garbled("a value without a type"))?;
+        let (first, rest) = kind.split_first().ok_or(Garbled("value has no type"))?;
         Ok(match first {
             b'y' => Value::Number(self.byte()?.into()),
             b'n' => Value::Number(self.u16()?.cast_signed().into()),
@@ -193,7 +193,7 @@ impl<'a> Reader<'a> {
             }
             b'b' => match self.u32()? {
                 bit @ (0 | 1) => Value::Flag(bit == 1),
-                _ => return Err(Garbled("a truth value that is neither")),
+                _ => return Err(Garbled("boolean is neither 0 nor 1")),
             },
             b's' | b'o' => {
                 let length = self.long()?;
@@ -202,13 +202,13 @@ impl<'a> Reader<'a> {
             b'g' => Value::Text(b'g', self.signature()?.to_owned()),
             b'v' => self.variant_at(depth + 1)?,
             b'a' => Value::All(self.array(rest, depth + 1)?),
-            // A struct or an entry of a dictionary; `split` has seen its end.
+            // A struct or dictionary entry; `split_signature` has verified its closing bracket.
             _ => {
                 self.align(8)?;
                 let mut inner = rest.get(..rest.len().saturating_sub(1)).unwrap_or_default();
                 while !inner.is_empty() {
-                    let (one, rest) = split(inner, 0)?;
-                    self.value(one, depth + 1)?;
+                    let (single_type, rest) = split(inner, 0)?;
+                    self.value(single_type, depth + 1)?;
                     inner = rest;
                 }
                 Value::Other
@@ -225,31 +225,31 @@ impl<'a> Reader<'a> {
             _ => 4,
         })?;
         if length > self.bytes.len() - self.at {
-            return Err(Garbled("an array that is longer than its message"));
+            return Err(Garbled("array is longer than the message"));
         }
         let end = self.at + length;
         let mut values = Vec::new();
         while self.at < end {
-            // Each takes a byte at least: there is no type of nothing.
+            // Every value consumes at least one byte, so the loop terminates.
             match self.value(kind, depth)? {
                 Value::Other => {}
                 value => values.push(value),
             }
         }
         if self.at != end {
-            return Err(Garbled("an array that does not end with its last value"));
+            return Err(Garbled("array elements exceed the declared length"));
         }
         Ok(values)
     }
 }
 
-/// The first complete type of a signature, and the rest.
+/// Splits a signature into its first complete type and the rest.
 fn split(signature: &[u8], depth: usize) -> Result<(&[u8], &[u8])> {
-    let odd = Garbled("a signature that means nothing");
+    let invalid = Garbled("invalid signature");
     if depth > DEEPEST {
-        return Err(Garbled("types that are nested too deeply"));
+        return Err(Garbled("types are nested too deeply"));
     }
-    let (first, mut rest) = signature.split_first().ok_or(odd.clone())?;
+    let (first, mut rest) = signature.split_first().ok_or(invalid.clone())?;
     match first {
         b'y' | b'n' | b'q' | b'i' | b'u' | b'h' | b'x' | b't' | b'd' | b'b' | b's' | b'o' | b'g' | b'v' => {}
         b'a' => rest = split(rest, depth + 1)?.1,
@@ -261,11 +261,11 @@ fn split(signature: &[u8], depth: usize) -> Result<(&[u8], &[u8])> {
                 count += 1;
             }
             if count == 0 || (close == b'}' && count != 2) {
-                return Err(odd);
+                return Err(invalid);
             }
             rest = rest.get(1..).unwrap_or_default();
         }
-        _ => return Err(odd),
+        _ => return Err(invalid),
     }
     Ok(signature.split_at(signature.len() - rest.len()))
 }
@@ -282,13 +282,13 @@ mod tests {
         assert_eq!(writer.bytes, b"\x03\0\0\0foo\0\xfe\xff\xff\xff");
         let read = Reader::new(&writer.bytes, false).values(b"si");
         assert_eq!(read, Ok(vec![Value::Text(b's', "foo".to_owned()), Value::Number(-2)]));
-        let big = b"\0\0\0\x03foo\0\0\0\0\x01";
-        let read = Reader::new(big, true).values(b"ob");
+        let big_endian = b"\0\0\0\x03foo\0\0\0\0\x01";
+        let read = Reader::new(big_endian, true).values(b"ob");
         assert_eq!(read, Ok(vec![Value::Text(b'o', "foo".to_owned()), Value::Flag(true)]));
         let list = b"\x02as\0\x0d\0\0\0\x01\0\0\0a\0\0\0\x00\0\0\0\0";
         let all = vec![Value::Text(b's', "a".to_owned()), Value::Text(b's', String::new())];
         assert_eq!(Reader::new(list, false).values(b"v"), Ok(vec![Value::All(all)]));
-        // A dictionary, as PropertiesChanged has it.
+        // A dictionary, as in PropertiesChanged.
         let entry = b"\x10\0\0\0\0\0\0\0\x01\0\0\0k\0\x01u\0\0\0\0\x07\0\0\0";
         assert_eq!(entry.len(), 24);
         assert_eq!(Reader::new(entry, false).values(b"a{sv}"), Ok(vec![Value::All(Vec::new())]));
@@ -307,7 +307,7 @@ mod tests {
             for byte in [0, 1, 0x7f, 0xff] {
                 let mut bad = good.to_vec();
                 bad[at] = byte;
-                // Whatever it says of it, it comes to an end.
+                // Any result is acceptable, as long as decoding terminates without a panic.
                 let _ = Reader::new(&bad, false).values(b"v");
                 let _ = Reader::new(&bad, true).values(b"v");
             }
@@ -333,9 +333,9 @@ mod tests {
         for signature in ["a".repeat(255), "(".repeat(255), format!("{}s", "a".repeat(70))] {
             assert!(Reader::new(&[0; 64], false).values(signature.as_bytes()).is_err());
         }
-        // Variants in variants.
+        // Nested variants.
         let deep = b"\x01v\0".repeat(10_000);
-        let error = Garbled("values that are nested too deeply");
+        let error = Garbled("values are nested too deeply");
         assert_eq!(Reader::new(&deep, false).values(b"v"), Err(error));
     }
 }
